@@ -27,6 +27,7 @@ GUIDES = {
     "key_burst limit max_unfinished",
     "[Retention](../jobs/retention.md)": "keep_successes keep_failures",
     "[Results](../jobs/chains.md)": "on_success on_failure",
+    "[Batches](../jobs/batches.md)": "batch batch_wait",
     "[Threads](../workers/threads.md)": "instance_concurrency",
     "[Incidents](../workers/incidents.md)": "disconnect_grace",
     "[Pools](../cluster/runners.md)": "pool",

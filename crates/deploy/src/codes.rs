@@ -498,6 +498,8 @@ fn resource(
         on_abort: node.text("on_abort"),
         warm_min: node.count("warm_min").filter(|_| start.program.warm).unwrap_or(0),
         instance_concurrency: node.count("instance_concurrency").filter(|_| start.program.warm),
+        batch: node.count("batch"),
+        batch_wait_ms: node.ms("batch_wait"),
         image: node.text("image"),
         stack: node.text("stack"),
         config: node.text("config"),

@@ -8,6 +8,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::route::RouteKey;
 use bessemer_model::security::check_secret_name;
+use bessemer_model::work::batch::{BATCH_TASKS_MAX, BATCH_WAIT_MAX};
 use bessemer_model::work::schedule::check_name;
 use bessemer_model::work::warm::{HANDLER_BYTES_MAX, WARM_MIN_MAX};
 use bessemer_model::work::{DeviceRequest, Mount};
@@ -235,6 +236,18 @@ const SETTING_ROWS: &[Setting] = &[
     .api("instance_concurrency")
     .sdk("Default: 1, or a worker's --threads.")
     .console("Tasks per instance", "1, or a worker's threads"),
+    Key("batch", Count(1, BATCH_TASKS_MAX), "Tasks with the same key that one call gets as a list.")
+        .api("batch")
+        .sdk("The function returns one result for each. Default: one call for each task.")
+        .console("Tasks per batch", "No batches"),
+    Key(
+        "batch_wait",
+        Duration(Millis::ZERO, BATCH_WAIT_MAX),
+        "How long the oldest task waits for its batch to fill.",
+    )
+    .api("batch_wait_ms")
+    .sdk("Default: 1 second.")
+    .console("Wait for a full batch", "1s"),
     Key("lambda_compat", Flag, "A private /tmp, and Lambda's rules for handlers.")
         .api("lambda_compat")
         .console("Private /tmp and Lambda's rules", ""),

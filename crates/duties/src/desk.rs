@@ -15,8 +15,8 @@ use bessemer_model::work::{
     Capabilities, Grant, Job, Offer, Report, Sensitive, TaskCredential, WarmPlan, WarmVersion,
 };
 use bessemer_model::{
-    AttemptId, ClusterVersion, Failure, NotDone, Outcome, PackageId, RunnerId, TaskId, WorkCommand,
-    WorkOutcome,
+    AttemptId, ClusterVersion, Failure, NotDone, Outcome, PackageId, ProjectId, RunnerId, TaskId,
+    WorkCommand, WorkOutcome,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::Consensus;
@@ -26,7 +26,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 
 use crate::PATIENCE;
-use crate::events::{add_event, interpret};
+use crate::events::{add_event, batch, interpret};
 use crate::job_secrets::{add_login, add_secrets};
 use crate::keyring::Keyring;
 use crate::package_reader::PackageReader;
@@ -86,12 +86,36 @@ impl Desk {
         add_login(&self.keyring, rows, &project, &mut job)?;
         add_event(rows, &project, &mut job)?;
         add_trace(rows, attempt, self.exports_spans, &mut job)?;
+        if job.program.warm {
+            self.add_batch(rows, &project, &mut job)?;
+        }
         add_secrets(&self.keyring, rows, &project, &mut job)?;
         let token = tokens.issue(rows, attempt)?;
         let for_iron = !job.program.allow.is_empty();
         job.credential =
             token.map(|token| TaskCredential { project, token: Sensitive(token.into()), for_iron });
         Ok(Some(job))
+    }
+
+    /// If the task leads a batch, makes its event the list of all tasks in that batch.
+    fn add_batch(
+        &self,
+        rows: &dyn KvRead,
+        project: &ProjectId,
+        job: &mut Job,
+    ) -> Result<(), Fault> {
+        let attempts = read_work::batch_tasks(rows, job.task)?;
+        let Some((first, followers)) = attempts.split_first() else { return Ok(()) };
+        let mut others = Vec::with_capacity(followers.len());
+        for &attempt in followers {
+            // Only the sweep of a deleted project removes one.
+            let Some(mut other) = read_work::job(rows, attempt.task)? else { continue };
+            add_event(rows, project, &mut other)?;
+            add_trace(rows, attempt, self.exports_spans, &mut other)?;
+            others.push((attempt, other));
+        }
+        batch::merge(job, first.number, others);
+        Ok(())
     }
 
     /// `None` also where this node's state cannot be read: the node ends then.

@@ -28,7 +28,12 @@ impl ImagePolicy {
     /// volumes matter, which all of the runners have or none.
     pub fn restricts(&self) -> bool {
         let all = || self.runners.iter().map(|runner| runner.capabilities.as_ref());
-        let lacks = |it: &Capabilities| !it.handlers || !it.lambda_compat || !it.containers;
+        let lacks = |it: &Capabilities| {
+            !it.handlers
+                || !it.lambda_compat
+                || !it.containers
+                || !Capabilities::runs_batches(Some(it))
+        };
         let kinds = all().map(|it| (Architecture::of(it), it.and_then(|it| it.volumes.as_ref())));
         let first = kinds.clone().next();
         all().any(|known| known.is_none_or(lacks)) || kinds.into_iter().any(|it| Some(it) != first)

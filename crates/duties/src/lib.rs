@@ -18,6 +18,7 @@ mod mover;
 mod package_reader;
 mod placer;
 mod planner;
+mod queue_windows;
 mod resources;
 mod secrets;
 mod served;

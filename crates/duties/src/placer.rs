@@ -31,6 +31,7 @@ use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
 use crate::liveness::{Expiry, Liveness};
 use crate::messages::Messages;
+use crate::queue_windows::QueueWindows;
 use crate::resources::{self, Claims};
 use crate::workers;
 
@@ -47,10 +48,16 @@ pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
     let mut effects = group.effects(hint);
     let (liveness, first, first_queue) = (Liveness::default(), CodeId(0), Vec::new());
     let (affinity, claims) = (Affinity::default(), Claims::default());
-    let mut placer = Placer { group, runtime, liveness, affinity, claims, first, first_queue };
+    let windows = QueueWindows::default();
+    let mut placer =
+        Placer { group, runtime, liveness, affinity, claims, first, first_queue, windows };
     let mut period = placer.runtime.sleep(PERIOD);
     loop {
-        let is_over = match select(&mut period, effects.next()).await {
+        let window = match placer.windows.take_remaining(placer.runtime.elapsed()) {
+            Some(remaining) => Either::Left(placer.runtime.sleep(remaining)),
+            None => Either::Right(std::future::pending()),
+        };
+        let is_over = match select(select(&mut period, window), effects.next()).await {
             Either::Right((None, _)) => return,
             Either::Right((Some(effects), _)) => {
                 if let Effects::Some(effects) = effects {
@@ -58,7 +65,7 @@ pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
                 }
                 false
             }
-            Either::Left(((), _)) => true,
+            Either::Left((timer, _)) => matches!(timer, Either::Left(_)),
         };
         if is_over {
             period = placer.runtime.sleep(PERIOD);
@@ -96,6 +103,7 @@ struct Placer {
     first: CodeId,
     /// The same of queues with a worker.
     first_queue: Vec<u8>,
+    windows: QueueWindows,
 }
 
 impl Placer {
@@ -326,10 +334,11 @@ impl Placer {
             codes.collect::<Result<_, Fault>>()
         })?;
         let from = std::mem::take(&mut self.first_queue);
-        let (queues, next) = self
+        let (mut queues, next) = self
             .group
             .find(|rows| read_queues::ready_queues(rows, &from, QUEUES_MAX, tasks_max))?;
         self.first_queue = next;
+        self.windows.hold_back(&mut queues, self.group.log_time(), self.runtime.elapsed());
         projects.extend(queues.iter().map(|queue| project(queue.competitor)));
         let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
         self.group.find(|rows| crate::shared_limits::take_turns(rows, &mut codes))?;

@@ -64,17 +64,24 @@ impl Remote {
         }
     }
 
-    /// Joins as a worker of the token's project, which has these functions.
-    pub fn for_worker(self, functions: Vec<CodeName>, version: &WorkerVersion) -> Remote {
+    /// Joins as a worker of the token's project, which has these functions. `batch_names` are those
+    /// of them that take batches.
+    pub fn for_worker(
+        self,
+        functions: Vec<CodeName>,
+        batch_names: Vec<String>,
+        version: &WorkerVersion,
+    ) -> Remote {
         let names: Vec<String> = functions.iter().map(ToString::to_string).collect();
         let mut hasher = blake3::Hasher::new();
-        for name in &names {
+        for name in names.iter().chain(&batch_names) {
             hasher.update(&name.len().to_be_bytes()).update(name.as_bytes());
         }
         let digest = hasher.finalize().as_bytes().to_vec().into();
         let functions = WorkerFunctions {
             digest,
             names,
+            batch_names,
             starting: false,
             application: version.id.application().into(),
             version: version.id.name().into(),
@@ -94,6 +101,7 @@ impl Remote {
         join.functions = Some(WorkerFunctions {
             digest: functions.digest.clone(),
             names: Vec::new(),
+            batch_names: Vec::new(),
             starting: false,
             application: functions.application.clone(),
             version: functions.version.clone(),

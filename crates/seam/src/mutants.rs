@@ -193,6 +193,8 @@ mutants! {
         "The memory that a runner's tasks request counts as free." "";
     OnlyMemoryCounted "only-memory-counted" "engine/runner/resources.rs"
         "The CPUs, disk and devices that a runner's tasks request count as free." "";
+    BatchResultsShifted "batch-results-shifted" "engine/task/batch.rs"
+        "Each task of a batch gets the result of the next one." "";
     LostTaskSharesAgain "lost-task-shares-again" "engine/tables/task.rs"
         "A task whose shared instance died joins another shared slot." "";
     UnconfirmedTaskFails "unconfirmed-task-fails" "engine/runner/grace.rs"

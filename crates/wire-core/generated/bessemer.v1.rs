@@ -2290,6 +2290,13 @@ pub struct CodeSettings {
     /// runners that grant them to the project get its tasks. At most 16.
     #[prost(string, repeated, tag = "239")]
     pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Up to this many waiting tasks with the same key share one call of the handler, 1 to 1000. Each
+    /// stays a task of its own, and limits count the calls. Requires `warm`.
+    #[prost(uint32, optional, tag = "245")]
+    pub batch: ::core::option::Option<u32>,
+    /// How long the oldest task waits for its batch to fill, up to 1 hour. Default: 1 second.
+    #[prost(uint64, optional, tag = "246")]
+    pub batch_wait_ms: ::core::option::Option<u64>,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2749,7 +2756,7 @@ pub struct CodeKey {
     #[prost(uint64, tag = "3")]
     pub running: u64,
     /// The limit that holds back its waiting tasks, if any: `key_concurrency`, `key_rate`, `paused`,
-    /// or `backoff` for a pause that a task asked for.
+    /// `backoff` for a pause that a task asked for, or `batch_wait` while its batch fills.
     #[prost(string, tag = "4")]
     pub limited_by: ::prost::alloc::string::String,
     /// `limited_by` is about the key under the code package's shared limit.
@@ -7466,6 +7473,12 @@ pub struct Task {
     /// The tries of its job that led to it, oldest first. Returned only by ListTasks with `jobs`.
     #[prost(message, repeated, tag = "179")]
     pub earlier_tries: ::prost::alloc::vec::Vec<TaskTry>,
+    /// The number of tasks in the call of a batch function that its latest attempt is part of.
+    #[prost(uint32, optional, tag = "245")]
+    pub batch_size: ::core::option::Option<u32>,
+    /// With `batch_size`: the id of the first of them. All of them show the log of that task.
+    #[prost(string, optional, tag = "246")]
+    pub batch_first_task: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// An earlier try of a job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10639,6 +10652,9 @@ pub struct WorkerFunctions {
     /// The git commit of that version, if it is known.
     #[prost(string, tag = "162")]
     pub git_commit: ::prost::alloc::string::String,
+    /// Those of `names` whose code in this worker takes batches.
+    #[prost(string, repeated, tag = "245")]
+    pub batch_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunnerCapabilities {

@@ -2155,17 +2155,19 @@ object!(crate::v1::Code, self:
     36 Field::new("shm_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(34)), self.settings.get_or_insert_default().get_mut(34);
     37 Field { omit_empty: true, ..Field::new("devices") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(35)), self.settings.get_or_insert_default().get_mut(35);
     38 Field { omit_empty: true, ..Field::new("volumes") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(36)), self.settings.get_or_insert_default().get_mut(36);
-    39 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    40 Field::new("paused"), &self.paused, &mut self.paused;
-    41 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    42 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    43 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    44 Field::new("running"), &self.running, &mut self.running;
-    45 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    46 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    47 Field::new("limits"), &self.limits, &mut self.limits;
-    48 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
-    49 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
+    39 Field::new("batch"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(37)), self.settings.get_or_insert_default().get_mut(37);
+    40 Field::new("batch_wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(38)), self.settings.get_or_insert_default().get_mut(38);
+    41 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    42 Field::new("paused"), &self.paused, &mut self.paused;
+    43 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    44 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    45 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    46 Field::new("running"), &self.running, &mut self.running;
+    47 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    48 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    49 Field::new("limits"), &self.limits, &mut self.limits;
+    50 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
+    51 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
 );
 object!(crate::v1::CodeDependent, self:
     0 Field::new("kind"), &self.kind, &mut self.kind;
@@ -2229,6 +2231,8 @@ object!(crate::v1::CodeSettings, self:
     34 Field::new("shm_mib"), &self.shm_mib, &mut self.shm_mib;
     35 Field { omit_empty: true, ..Field::new("devices") }, &self.devices, &mut self.devices;
     36 Field { omit_empty: true, ..Field::new("volumes") }, &self.volumes, &mut self.volumes;
+    37 Field::new("batch"), &self.batch, &mut self.batch;
+    38 Field::new("batch_wait_ms"), &self.batch_wait_ms, &mut self.batch_wait_ms;
 );
 object!(crate::v1::CodeStats, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -3775,15 +3779,17 @@ object!(crate::v1::PutCodeRequest, self:
     36 Field::new("shm_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(34)), self.settings.get_or_insert_default().get_mut(34);
     37 Field { omit_empty: true, ..Field::new("devices") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(35)), self.settings.get_or_insert_default().get_mut(35);
     38 Field { omit_empty: true, ..Field::new("volumes") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(36)), self.settings.get_or_insert_default().get_mut(36);
-    39 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    40 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    41 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    42 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
-    43 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
-    44 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
-    45 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    46 Field::new("limits"), &self.limits, &mut self.limits;
-    47 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
+    39 Field::new("batch"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(37)), self.settings.get_or_insert_default().get_mut(37);
+    40 Field::new("batch_wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(38)), self.settings.get_or_insert_default().get_mut(38);
+    41 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    42 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    43 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    44 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    45 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
+    46 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
+    47 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    48 Field::new("limits"), &self.limits, &mut self.limits;
+    49 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -4226,10 +4232,12 @@ object!(crate::v1::Revision, self:
     35 Field::new("shm_mib"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(34)), self.settings.get_or_insert_default().get_mut(34);
     36 Field { omit_empty: true, ..Field::new("devices") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(35)), self.settings.get_or_insert_default().get_mut(35);
     37 Field { omit_empty: true, ..Field::new("volumes") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(36)), self.settings.get_or_insert_default().get_mut(36);
-    38 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    39 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    40 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    41 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    38 Field::new("batch"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(37)), self.settings.get_or_insert_default().get_mut(37);
+    39 Field::new("batch_wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(38)), self.settings.get_or_insert_default().get_mut(38);
+    40 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    41 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    42 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    43 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4665,6 +4673,8 @@ object!(crate::v1::Task, self:
     54 Field { omit_empty: true, ..Field::new("version") }, &self.version, &mut self.version;
     55 Field { words: FailureCause::WORDS, omit_empty: true, ..Field::new("cause") }, &self.cause, &mut self.cause;
     56 Field { omit_empty: true, ..Field::new("earlier_tries") }, &self.earlier_tries, &mut self.earlier_tries;
+    57 Field::new("batch_size"), &self.batch_size, &mut self.batch_size;
+    58 Field::new("batch_first_task"), &self.batch_first_task, &mut self.batch_first_task;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;

@@ -117,7 +117,7 @@ impl Generation {
         let ready_line = Some(ready_line(&offer, functions.len()));
         let (group, packages) = (cluster.group, Packages::new(scratch.path().join("packages")));
         let desk = Remote::new(cluster.calls.clone(), group, offer.runner.clone(), packages)
-            .for_worker(functions, &registration.version);
+            .for_worker(functions, registration.batch_functions.clone(), &registration.version);
         let joins = desk.join_error();
         let start = RunnerStart { group, runner: offer.runner.to_string(), boot: offer.boot };
         let watched = Watched { desk, group, heard: health.heard.clone() };

@@ -149,6 +149,8 @@ export interface Task {
   version?: string;
   cause?: "raised" | "retry_requested" | "throttled" | "wait_timed_out" | "child_failed" | "start_failed" | "crashed" | "killed";
   earlier_tries?: Array<TaskTry>;
+  batch_size?: number;
+  batch_first_task?: string;
 }
 
 export interface CancelTaskResponse {

@@ -68,6 +68,11 @@ export interface TaskSettings {
   /** Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
    * Default: 1, or a worker's --threads. */
   instanceConcurrency?: number;
+  /** Tasks with the same key that one call gets as a list. From 1 to 1,000. The function
+   * returns one result for each. Default: one call for each task. */
+  batch?: number;
+  /** How long the oldest task waits for its batch to fill. In milliseconds. Default: 1 second. */
+  batchWaitMs?: number;
   /** Secrets that tasks get as environment variables. Give their names. They add to the
    * manifest's. */
   secrets?: readonly string[];

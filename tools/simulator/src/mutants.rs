@@ -156,6 +156,7 @@ fn hint(mutant: Mutant) -> Hint {
         | M::LostAttemptKeepsPermit
         | M::MemoryNotCounted
         | M::OnlyMemoryCounted
+        | M::BatchResultsShifted
         | M::LostTaskSharesAgain
         | M::StepForgotten
         | M::WaitEndsTwice

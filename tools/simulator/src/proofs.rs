@@ -108,7 +108,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 57] = [
+pub const OF_FLOW: [&str; 60] = [
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",
@@ -143,6 +143,9 @@ pub const OF_FLOW: [&str; 57] = [
     "permits of lost runners",
     "rates reached",
     "resources of another application",
+    "batches filled",
+    "batch limits reached",
+    "neighbors of a crash in a batch",
     "runners' cores filled",
     "runners' devices filled",
     "runners' memory filled",

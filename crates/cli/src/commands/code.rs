@@ -181,6 +181,12 @@ pub struct UploadArgs {
     /// Tasks that one instance of a handler runs at once in one slot, 1 to 1000. Default: 1.
     #[arg(long, value_name = "N")]
     instance_concurrency: Option<u32>,
+    /// Tasks with the same key that one call of a handler gets as a list, 1 to 1000.
+    #[arg(long, value_name = "N")]
+    batch: Option<u32>,
+    /// Milliseconds that the oldest task waits for its batch to fill. Default: 1000.
+    #[arg(long, value_name = "MS", value_parser = whole_number)]
+    batch_wait_ms: Option<u64>,
     /// Secret that tasks get as the environment variable of the same name. Repeatable.
     #[arg(long = "secret", value_name = "NAME")]
     secrets: Vec<String>,
@@ -482,6 +488,8 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         handler: what.program.handler.to_string(),
         warm_min: args.warm_min.unwrap_or(0),
         instance_concurrency: args.instance_concurrency,
+        batch: args.batch,
+        batch_wait_ms: args.batch_wait_ms,
         pool: args.pool.clone().unwrap_or_default(),
         timeout_ms: ms(args.timeout_secs),
         memory_mib: what.program.memory_mib,

@@ -5,6 +5,7 @@
 //! receipt handles reach only the worker. A response is interpreted by the node that proposes the
 //! report, so neither a runner nor `apply` needs to know these formats.
 
+pub(crate) mod batch;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod http;

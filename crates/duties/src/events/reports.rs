@@ -1,19 +1,19 @@
 //! Interprets the results in a runner's reports before they are proposed.
 //!
-//! Invariant: no result is proposed before this node knows its task. Otherwise a node that lags
-//! would ack the messages that a worker listed as failed.
+//! Invariant: no result is proposed before this node knows its attempt. Otherwise a node that
+//! lags would ack the messages that a worker listed as failed, or miss that it had a batch.
 
 use bessemer_engine::read_trigger::{ResultKind, result_kind};
 use bessemer_model::limits::BATCHED_MESSAGES_MAX;
 use bessemer_model::work::{End, Event, Ran, Report};
-use bessemer_model::{ClusterVersion, Failure, TaskId};
+use bessemer_model::{AttemptId, ClusterVersion, Failure};
 use bessemer_seam::consensus::Consensus;
 
-use super::{http, queue};
+use super::{batch, http, queue};
 use crate::PATIENCE;
 
 /// Returns the reports in their order, split into commands that each settle a bounded number of
-/// messages.
+/// messages and batched tasks.
 pub(crate) async fn interpret(
     group: &dyn Consensus,
     reports: Vec<Report>,
@@ -25,20 +25,8 @@ pub(crate) async fn interpret(
             messages = 0;
         }
         if let Event::Ended(ran) = &mut report.event {
-            let outcome = match kind(group, report.task).await? {
-                ResultKind::Batch(batch) => {
-                    messages += batch.len();
-                    (ran.end == End::Complete).then(|| queue::interpret(ran, &batch))
-                }
-                ResultKind::Http(format) => {
-                    let result = ran.result.as_deref_mut().filter(|it| !it.is_error(ran.end));
-                    result.map(|result| http::interpret(result, format))
-                }
-                ResultKind::Plain => None,
-            };
-            if let Some(Err(why)) = outcome {
-                fail(ran, &why);
-            }
+            let attempt = AttemptId { task: report.task, number: report.attempt };
+            messages += read_result(ran, kind(group, attempt).await?);
             if group.cluster().version < ClusterVersion::V6 {
                 (ran.cause, ran.took.usage) = Default::default();
                 ran.result.iter_mut().for_each(|result| result.throttled_messages.clear());
@@ -50,13 +38,47 @@ pub(crate) async fn interpret(
     Ok(commands)
 }
 
-async fn kind(group: &dyn Consensus, task: TaskId) -> Result<ResultKind, Failure> {
-    let read = || group.find(|rows| result_kind(rows, task)).map_err(|_| Failure::Unknown);
+/// Returns how many messages or batched tasks the end settles.
+fn read_result(ran: &mut Ran, kind: ResultKind) -> usize {
+    let (outcome, count) = match kind {
+        ResultKind::Batch(batch) => {
+            ((ran.end == End::Complete).then(|| queue::interpret(ran, &batch)), batch.len())
+        }
+        ResultKind::Http(format) => {
+            let result = ran.result.as_deref_mut().filter(|it| !it.is_error(ran.end));
+            (result.map(|result| http::interpret(result, format)), 0)
+        }
+        ResultKind::Items(kinds) => {
+            let size = kinds.len();
+            if ran.end == End::Complete {
+                batch::split(ran, size);
+            }
+            for (item, kind) in ran.result.iter_mut().flat_map(|it| &mut it.items).zip(kinds) {
+                read_result(item, kind);
+            }
+            (None, size)
+        }
+        // The response to a batch may exceed the limit of a result, for which the engine would
+        // reject the whole command.
+        ResultKind::Ignored => {
+            ran.result = None;
+            (None, 0)
+        }
+        ResultKind::Plain => (None, 0),
+    };
+    if let Some(Err(why)) = outcome {
+        fail(ran, &why);
+    }
+    count
+}
+
+async fn kind(group: &dyn Consensus, attempt: AttemptId) -> Result<ResultKind, Failure> {
+    let read = || group.find(|rows| result_kind(rows, attempt)).map_err(|_| Failure::Unknown);
     if let Some(kind) = read()? {
         return Ok(kind);
     }
     group.barrier(PATIENCE).await?;
-    Ok(read()?.unwrap_or(ResultKind::Plain))
+    Ok(read()?.unwrap_or(ResultKind::Ignored))
 }
 
 /// A task that has failed already keeps its own message.

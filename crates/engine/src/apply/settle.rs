@@ -108,6 +108,7 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Journal { number, .. } => {
             return step::journal::delete_steps(state, timer, *number, budget);
         }
+        Timer::Batch { code, .. } => crate::code::window::come_due(state, *code)?,
         Timer::Rate { code, .. } => limits::end_throttle(state, *code)?,
         Timer::Key { code, key, .. } => limits::wake_key(state, *code, key)?,
         Timer::Keys { code, .. } => return limits::review_keys(state, timer, *code, budget),

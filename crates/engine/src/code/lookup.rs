@@ -124,6 +124,13 @@ pub fn function_id(name: &CodeName) -> FunctionId {
     *blake3::hash(name.as_str().as_bytes()).as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
+/// What a worker lists besides `function_id` if its code of the function takes batches. No name has
+/// this hash, because a name is text. Part of the stored format.
+pub fn batch_function_id(name: &CodeName) -> FunctionId {
+    let hash = blake3::hash(&[name.as_str().as_bytes(), &[0xff]].concat());
+    *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
+
 /// The revision with which a waiting task of `revision` would start: the newest, if either of the
 /// two runs on workers.
 pub(crate) fn revision_to_run(

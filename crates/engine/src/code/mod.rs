@@ -9,3 +9,4 @@ pub(crate) mod pause;
 pub(crate) mod policy;
 pub(crate) mod put;
 pub(crate) mod unknown;
+pub(crate) mod window;

@@ -24,7 +24,7 @@ use crate::code::defaults;
 use crate::code::delete::forget_revision;
 use crate::code::lookup::{is_needed, pins, revisions_kept};
 use crate::code::policy;
-use crate::code::{limits, move_waiting, unknown};
+use crate::code::{limits, move_waiting, unknown, window};
 use crate::deployment::rollback_revision;
 use crate::fault::{Fault, Refusal};
 use crate::package;
@@ -78,6 +78,7 @@ fn check(
     upload.limits.check().map_err(Rejection::setting)?;
     backoff::check(state, settings)?;
     settings.check_warm_limits().map_err(Rejection::setting)?;
+    settings.check_batch().map_err(Rejection::setting)?;
     defaults::check(settings, &state.quota(&project))?;
     check_permissions(&settings.program.allow)?;
     check_no_work(&settings.program.allow)?;
@@ -231,6 +232,7 @@ fn change(
     }
     limits::change(state, &mut code, &upload.limits);
     policy::change(state, &mut code, &upload.policy)?;
+    window::configure(state, &mut code, settings.scheduling.batching());
     index_standby(
         state,
         code.id,
@@ -310,6 +312,8 @@ pub(super) fn new_code(state: &mut State, project: u64, name: CodeName) -> Resul
         moved: None,
         registration: Registration::Done,
         policy: Default::default(),
+        window: None,
+        followers: 0,
     };
     Ok(OpenCode { id, row })
 }

@@ -8,6 +8,7 @@ use bessemer_model::{Millis, RunnerId, TaskId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::resources::{put_usages, take_usages};
 use crate::codec::routing::{put_result, take_result};
+use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work_values::{put_task, take_task};
 use crate::fault::DecodeError;
@@ -22,6 +23,8 @@ const RETRY_HINT: u8 = 33;
 const SUCCESSOR: u8 = 34;
 /// Follows that in an end with a cause, and is no event's number.
 const CAUSE: u8 = 170;
+/// Follows the result of a batch, and is no event's number.
+const ITEMS: u8 = 245;
 /// Precedes all of these in a start with `Took::clock`, and is no event's number.
 const START_CLOCK: u8 = 210;
 
@@ -61,6 +64,7 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
             writer.field(CAUSE, ran.cause, put_cause);
             put_usages(writer, std::iter::once(ran.took.usage));
             writer.field(RESULT, ran.result.as_deref(), put_result);
+            put_list_field(writer, ITEMS, ran.items(), put_item);
             writer.u8(match ran.end {
                 End::Complete => 3,
                 End::Error => 4,
@@ -86,6 +90,10 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
     let mut result = reader.field(RESULT, take_result)?.map(Box::new);
     if successor.is_some() {
         result.as_mut().ok_or_else(|| reader.malformed())?.successor = successor;
+    }
+    let items = take_list_field(reader, ITEMS, take_item)?;
+    if !items.is_empty() {
+        result.as_mut().ok_or_else(|| reader.malformed())?.items = items;
     }
     let mut event = match (reader.u8()?, result) {
         (1, None) => Event::Preparing,
@@ -116,6 +124,26 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         _ => {}
     }
     Ok(Report { task, attempt, runner, incarnation, event })
+}
+
+/// An item is complete or has failed, and takes its times from the report.
+fn put_item(writer: &mut Writer, item: &Ran) {
+    writer.field(RETRY_HINT, item.retry, put_retry_hint);
+    writer.field(CAUSE, item.cause, put_cause);
+    writer.field(RESULT, item.result.as_deref(), put_result);
+    writer.u8((item.end == End::Complete).into());
+    writer.text(&item.message);
+}
+
+fn take_item(reader: &mut Reader<'_>) -> Result<Ran, DecodeError> {
+    Ok(Ran {
+        retry: reader.field(RETRY_HINT, take_retry_hint)?,
+        cause: reader.field(CAUSE, take_cause)?,
+        result: reader.field(RESULT, take_result)?.map(Box::new),
+        end: if reader.flag()? { End::Complete } else { End::Error },
+        message: reader.text()?.into(),
+        took: Took::default(),
+    })
 }
 
 fn put_successor(writer: &mut Writer, task: &NewTask) {

@@ -266,6 +266,7 @@ pub(crate) fn put_result(writer: &mut Writer, result: &TaskResult) {
 pub(crate) fn take_result(reader: &mut Reader<'_>) -> Result<TaskResult, DecodeError> {
     let (status, content_type) = (reader.var16()?, reader.text()?.into());
     Ok(TaskResult {
+        items: Vec::new(),
         status,
         content_type,
         body: reader.slice()?.to_vec(),

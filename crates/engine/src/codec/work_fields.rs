@@ -44,6 +44,8 @@ const DISCONNECT_GRACE: u8 = 130;
 /// Tells `retries = 0` from a revision that sets none.
 const NO_RETRIES: u8 = 170;
 const PINNED: u8 = 173;
+const BATCH: u8 = 245;
+const BATCH_WAIT: u8 = 246;
 /// Only in a command.
 const LIMITS: u8 = 40;
 const MOVES_WAITING: u8 = 81;
@@ -243,6 +245,8 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     writer.flag_field(NO_RETRIES, settings.scheduling.retries == Some(0));
     writer.flag_field(PINNED, settings.scheduling.is_pinned());
     resources::put_program_fields(writer, &settings.program);
+    writer.field(BATCH, settings.scheduling.batch.map(u64::from), Writer::var);
+    writer.field(BATCH_WAIT, settings.scheduling.batch_wait.map(|wait| wait.0), Writer::var);
 }
 
 pub(crate) fn take_settings_fields(
@@ -283,7 +287,10 @@ pub(crate) fn take_settings_fields(
     if reader.flag_field(PINNED)? && policy.replace(RevisionPolicy::Pinned).is_some() {
         return Err(reader.malformed());
     }
-    resources::take_program_fields(reader, &mut settings.program)
+    resources::take_program_fields(reader, &mut settings.program)?;
+    settings.scheduling.batch = reader.field(BATCH, Reader::var32)?;
+    settings.scheduling.batch_wait = reader.field(BATCH_WAIT, Reader::var)?.map(Millis);
+    Ok(())
 }
 
 fn put_architecture(writer: &mut Writer, architecture: Architecture) {

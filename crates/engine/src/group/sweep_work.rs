@@ -120,6 +120,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
         rows += forget(state, &code)?;
         if let (Some(holder), TaskState::Assigned | TaskState::Preparing | TaskState::Running) =
             (row.holder(), row.state)
+            && !row.is_follower()
         {
             let mut runner = state.find_runner(&holder.runner)?.ok_or_else(missing)?;
             slots::release(state, &mut runner, &held)?;

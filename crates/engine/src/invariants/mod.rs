@@ -5,6 +5,7 @@
 //! Not checked: schedules, packages, credentials, egress, statistics and receive attempts.
 
 mod applications;
+mod batches;
 mod checker;
 mod function_history;
 mod groups;

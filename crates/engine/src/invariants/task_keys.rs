@@ -15,7 +15,10 @@ const RULE: Rule = Rule::TaskKeys;
 
 /// For an unfinished task.
 pub(super) fn count_task(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) {
-    if row.flow.key.is_empty() || matches!(row.state, TaskState::Delayed { .. }) {
+    if row.flow.key.is_empty()
+        || matches!(row.state, TaskState::Delayed { .. })
+        || row.is_follower()
+    {
         return;
     }
     let key = task_key::key(row.code, &row.flow.key_name());

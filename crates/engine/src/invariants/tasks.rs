@@ -9,7 +9,7 @@ use bessemer_seam::kv::Table;
 
 use super::checker::Checker;
 use super::projects::Projects;
-use super::{Rule, function_history, limits, steps, task_keys};
+use super::{Rule, batches, function_history, limits, steps, task_keys};
 use crate::stats::failures;
 use crate::tables::code::{self, CodeRow};
 use crate::tables::history::{Cursor, List, WITHOUT_TIMER};
@@ -78,6 +78,7 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
         // The sweep deletes tasks without counting them.
         if projects.is_live(checker, row.project, Rule::Tasks, key) {
             checker.count(&usage::key(row.project), &amounts);
+            batches::check_call(checker, id, &row)?;
         }
         Ok(())
     });
@@ -165,6 +166,10 @@ fn check_unfinished(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) -> Amo
             checker.count(&of_code, &[("waiting", 1)]);
             checker.require(Rule::Tasks, Table::Index, &task::waiting_key(row.code, row, id));
         }
+        (_, Some(_)) if row.is_follower() => {
+            amounts.extend([("running", 1), ("shared_tasks", 1)]);
+            checker.count(&of_code, &[("running", 1), ("followers", 1)]);
+        }
         (_, Some(holder)) => {
             amounts.push(("running", 1));
             checker.count(&of_code, &[("running", 1)]);
@@ -212,7 +217,8 @@ fn check_codes(checker: &mut Checker<'_>, projects: &Projects) {
     checker.each(Table::Row, b"c", |checker, key, value| {
         let (id, row) = (CodeId(number_at(key, 1)?), CodeRow::decode(value)?);
         checker.stored(key, &[("delayed", row.delayed), ("waiting", row.waiting)]);
-        checker.stored(key, &[("running", row.running)]);
+        checker.stored(key, &[("running", row.running), ("followers", row.followers)]);
+        batches::check_window(checker, id, &row);
         task_keys::record_code(checker, id, &row);
         if projects.is_live(checker, row.project, Rule::Tasks, key) {
             checker.count(&usage::key(row.project), &[("codes", u64::from(!row.deleted))]);

@@ -309,7 +309,7 @@ impl<'a> Census<'a> {
             return Ok(None);
         }
         let usage = read(self.view, Table::Row, &usage::key(row.project), WorkUsage::decode)?;
-        let permits = row.concurrency_max.map_or(u64::MAX, u64::from).saturating_sub(row.running);
+        let permits = row.concurrency_max.map_or(u64::MAX, u64::from).saturating_sub(row.calls());
         let starts = permits.min(row.flow.bucket.starts_at(row.flow.limits.rate, self.now));
         let starts = if row.policy.backoff.at(self.now).until().is_some() { 0 } else { starts };
         let shared = match &row.policy.link {
@@ -424,7 +424,11 @@ impl<'a> Census<'a> {
                 || code.row.policy.has_key_settings
                 || code.shared.is_some();
             let of_keys = if has_limit && keyed > 0 { self.key_starts(code, pool)? } else { keyed };
-            self.add(code, pool, unkeyed + keyed, unkeyed + of_keys.min(keyed))?;
+            // A batch needs one slot, and each key at least one batch.
+            let size = code.row.window.map_or(1, |window| u64::from(window.batching.size));
+            let of_keys = of_keys.min(keyed.div_ceil(size).max(flow.active_keys())).min(keyed);
+            let ready = if code.row.fills_until().is_some() { 0 } else { unkeyed.div_ceil(size) };
+            self.add(code, pool, unkeyed + keyed, ready + of_keys)?;
         }
         Ok(())
     }
@@ -523,7 +527,8 @@ impl<'a> Census<'a> {
             let plain = plain_ready(self.view, &row, self.budget(&pool))?.len();
             self.spend(&pool, plain);
             let ready = plain as u64 + row.flow.sorted_ready();
-            let tasks = ready.div_ceil(worker.batch.map_or(1, u64::from));
+            let tasks =
+                ready.div_ceil(worker.batch_size(&newest.settings.scheduling).map_or(1, u64::from));
             self.add(
                 &code,
                 &pool,

@@ -1,7 +1,7 @@
 //! Reads of what a task was given, and of all that its runner needs.
 
 use bessemer_model::work::{Job, SharedSlot, Terms};
-use bessemer_model::{ClusterVersion, TaskId};
+use bessemer_model::{AttemptId, ClusterVersion, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
@@ -25,6 +25,20 @@ pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> 
         return Ok(None);
     };
     Ok(input::read(view, id, &row)?.map(|input| input.payload))
+}
+
+/// The attempts in the call of a batch function that this task leads, in the order of the event and
+/// with its own first. Empty for any other task.
+pub fn batch_tasks(view: &dyn KvRead, first: TaskId) -> Result<Vec<AttemptId>, Fault> {
+    let find = |id| read(view, Table::Row, &task::key(id), TaskRow::decode);
+    let Some(row) = find(first)?.filter(|row| row.flow.call.is_some() && !row.is_follower()) else {
+        return Ok(Vec::new());
+    };
+    let mut attempts = vec![AttemptId { task: first, number: row.attempt() }];
+    for &task in row.followers() {
+        attempts.push(AttemptId { task, number: find(task)?.map_or(0, |row| row.attempt()) });
+    }
+    Ok(attempts)
 }
 
 fn shared_slot(view: &dyn KvRead, row: &TaskRow) -> Result<Option<SharedSlot>, Fault> {

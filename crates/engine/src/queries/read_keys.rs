@@ -51,6 +51,12 @@ pub enum Obstacle {
     Backoff {
         until: Millis,
     },
+    /// Its batch is not full.
+    Batch {
+        waiting: u64,
+        size: u32,
+        until: Millis,
+    },
     /// More tasks wait than the code's rate lets start now.
     Rate {
         rate: Rate,
@@ -128,6 +134,12 @@ pub fn obstacle(
     };
     let (link, own) =
         (row.policy.link.as_ref(), task_key::find(view, code, key)?.unwrap_or_default());
+    let filling = |waiting, until| {
+        row.window.map(|window| Obstacle::Batch { waiting, size: window.batching.size, until })
+    };
+    if let Some(until) = row.fills_until().filter(|_| key.is_empty()) {
+        return Ok(filling(row.waiting - row.flow.waiting, until).map(|it| (it, None)));
+    }
     if own.closed.is_now() {
         let (link, closing) = (link.filter(|_| own.waits_for_shared), closing(view, key, &own)?);
         let (limits, running) =
@@ -140,6 +152,7 @@ pub fn obstacle(
                 closing.rate(limits).map(|rate| Obstacle::KeyRate { rate, until })
             }
             KeyLimit::Paused => Some(Obstacle::KeyPaused),
+            KeyLimit::Batch { until } => filling(own.waiting, until),
             KeyLimit::Backoff { until } => Some(Obstacle::KeyBackoff { until }),
         };
         return Ok(obstacle.map(|obstacle| (obstacle, link.map(|link| link.name.clone()))));

@@ -43,6 +43,7 @@ pub fn log_piece(
     bytes_max: usize,
 ) -> Result<Option<LogPiece>, Fault> {
     let Some(row) = task_of(view, project, id)? else { return Ok(None) };
+    let (id, row) = owner(view, id, row)?;
     let mut piece = piece(view, id, &row, from, bytes_max)?;
     let start = if piece.from > from { partial_start(&piece.bytes) } else { 0 };
     let end = piece.bytes.len() - if piece.ended { 0 } else { partial_end(&piece.bytes) };
@@ -53,6 +54,18 @@ pub fn log_piece(
         (piece.from, piece.next) = (piece.from + start as u64, piece.from + end as u64);
     }
     Ok(Some(piece))
+}
+
+/// The task that has the log: the first of a batch, for as long as it is kept. Its row gets the state
+/// of the task `id`, whose end concludes the log.
+fn owner(view: &dyn KvRead, id: TaskId, row: TaskRow) -> Result<(TaskId, TaskRow), Fault> {
+    let Some(batch) = row.batch_view(id).filter(|_| row.is_follower()) else {
+        return Ok((id, row));
+    };
+    Ok(match read(view, Table::Row, &task::key(batch.first), TaskRow::decode)? {
+        Some(first) => (batch.first, TaskRow { state: row.state, ..first }),
+        None => (id, row),
+    })
 }
 
 fn piece(
@@ -97,6 +110,7 @@ fn piece(
 pub fn log(view: &dyn KvRead, id: TaskId) -> Result<Vec<u8>, Fault> {
     let row = read(view, Table::Row, &task::key(id), TaskRow::decode)?;
     let Some(row) = row else { return Ok(Vec::new()) };
+    let (id, row) = owner(view, id, row)?;
     let begin = row.log_from();
     let mut at = begin.max(row.log.next.saturating_sub(LOG_BYTES_MAX as u64));
     let mut log = Vec::new();

@@ -9,7 +9,7 @@ use crate::queries::read_work::{self, TaskView};
 use crate::tables::number_at;
 
 /// Up to `count` held tasks older than `after` that `wanted` accepts, newest first. The runners'
-/// slots bound the work.
+/// slots and the sizes of their batches bound the work.
 pub fn list_held_tasks(
     view: &dyn KvRead,
     project: &ProjectId,
@@ -22,6 +22,10 @@ pub fn list_held_tasks(
         ids.push(number_at(key, key.len().saturating_sub(8)));
     })?;
     let mut ids = ids.into_iter().collect::<Result<Vec<u64>, Fault>>()?;
+    for id in ids.clone() {
+        let row = read_work::task_of(view, project, TaskId(id))?;
+        ids.extend(row.iter().flat_map(|row| row.followers()).map(|follower| follower.0));
+    }
     ids.retain(|id| after.is_none_or(|after| *id < after.0));
     ids.sort_unstable();
     let mut found = Vec::new();

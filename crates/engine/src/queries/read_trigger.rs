@@ -1,13 +1,14 @@
 //! Reads of what created a task: for the event that its worker gets, and the meaning of its result.
 
 use bessemer_model::route::{EventFormat, METHOD_VARIABLE};
-use bessemer_model::work::{TaskState, Variables};
-use bessemer_model::{MessageId, Millis, ScheduleId, TaskId};
+use bessemer_model::work::Variables;
+use bessemer_model::{AttemptId, MessageId, Millis, ScheduleId, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 pub use crate::codec::batch::MessageBatch;
 use crate::fault::Fault;
 use crate::queries::read_work::revision;
+use crate::security::fence;
 use crate::tables::read;
 use crate::tables::task::{self, TaskRow};
 use crate::task::input;
@@ -37,6 +38,10 @@ pub enum ResultKind {
     Batch(Vec<MessageId>),
     /// It may describe the response to a route's request.
     Http(Option<EventFormat>),
+    /// It has one entry for each task of a batch, which means this.
+    Items(Vec<ResultKind>),
+    /// The attempt has ended, so the engine ignores it.
+    Ignored,
 }
 
 fn find(view: &dyn KvRead, id: TaskId) -> Result<Option<TaskRow>, Fault> {
@@ -64,19 +69,36 @@ fn of_context(view: &dyn KvRead, id: TaskId, row: &TaskRow) -> Result<Option<Tri
     Ok(input.batch.map(Trigger::Queue))
 }
 
-/// `None` if the task is missing. It does not change until the task ends, and is then `Plain`.
-pub fn result_kind(view: &dyn KvRead, id: TaskId) -> Result<Option<ResultKind>, Fault> {
-    let Some(row) = find(view, id)? else { return Ok(None) };
-    if row.context_bytes == 0 || matches!(row.state, TaskState::Ended(_)) {
-        return Ok(Some(ResultKind::Plain));
+/// `None` if the attempt is unknown. It does not change until the attempt ends.
+pub fn result_kind(view: &dyn KvRead, attempt: AttemptId) -> Result<Option<ResultKind>, Fault> {
+    let id = attempt.task;
+    let Some(row) = find(view, id)?.filter(|row| row.attempt() >= attempt.number) else {
+        return Ok(None);
+    };
+    if !fence::is_current(&row, attempt.number) {
+        return Ok(Some(ResultKind::Ignored));
+    }
+    if row.flow.call.is_none() {
+        return own_kind(view, id, &row).map(Some);
+    }
+    let mut kinds = vec![own_kind(view, id, &row)?];
+    for &id in row.followers() {
+        kinds.push(find(view, id)?.map_or(Ok(ResultKind::Plain), |row| own_kind(view, id, &row))?);
+    }
+    Ok(Some(ResultKind::Items(kinds)))
+}
+
+fn own_kind(view: &dyn KvRead, id: TaskId, row: &TaskRow) -> Result<ResultKind, Fault> {
+    if row.context_bytes == 0 {
+        return Ok(ResultKind::Plain);
     }
     if let Some(batch) = &row.batch {
-        return Ok(Some(ResultKind::Batch(batch.held.iter().map(|one| one.message).collect())));
+        return Ok(ResultKind::Batch(batch.held.iter().map(|one| one.message).collect()));
     }
     if revision(view, row.code, row.revision)?.is_some_and(|it| it.settings.program.warm)
-        && let Some(Trigger::Route { variables, .. }) = of_context(view, id, &row)?
+        && let Some(Trigger::Route { variables, .. }) = of_context(view, id, row)?
     {
-        return Ok(Some(ResultKind::Http(EventFormat::of_task(&variables))));
+        return Ok(ResultKind::Http(EventFormat::of_task(&variables)));
     }
-    Ok(Some(ResultKind::Plain))
+    Ok(ResultKind::Plain)
 }

@@ -25,7 +25,7 @@ use crate::paging::each;
 use crate::project::lookup::number_of;
 use crate::queries::read_backlog::current_task;
 use crate::queries::read_egress;
-pub use crate::queries::read_job::{job, payload};
+pub use crate::queries::read_job::{batch_tasks, job, payload};
 pub use crate::queries::read_packages::{
     PackageView, RevisionView, package, package_part, pinned_image, revision,
 };
@@ -107,6 +107,7 @@ pub struct TaskView {
     /// The message of a queue that it was made of.
     pub message_id: Option<MessageId>,
     pub batch: Option<BatchCounts>,
+    pub call: Option<bessemer_model::work::BatchView>,
     /// Its newest attempt went to a runner without containers, although its code names an image.
     pub without_image: bool,
     /// The size of its result, if it has one.
@@ -502,7 +503,13 @@ fn held_tasks(
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(new) => *new.insert(read_egress::evicts(view, runner, row.project)?),
         };
-        let (cancelled, terms) = (row.cancelled, row.flow.terms);
+        // A batch is stopped only if none of its tasks is still wanted.
+        let (mut cancelled, terms) = (row.cancelled, row.flow.terms);
+        for follower in row.followers() {
+            let is_cancelled = |bytes: &[u8]| TaskRow::decode(bytes).map(|row| row.cancelled);
+            cancelled = cancelled
+                && read(view, Table::Row, &task::key(*follower), is_cancelled)? != Some(false);
+        }
         Ok(HeldTask { task, attempt, incarnation, cancelled, evicted, terms })
     });
     tasks.collect()

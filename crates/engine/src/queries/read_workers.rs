@@ -9,7 +9,7 @@ use bessemer_model::limits::CODES_MAX;
 use bessemer_model::{CodeId, CodeName, Millis, PoolName, ProjectId, RunnerId};
 use bessemer_seam::kv::{KvRead, Table};
 
-pub use crate::code::lookup::function_id;
+pub use crate::code::lookup::{batch_function_id, function_id};
 use crate::fault::Fault;
 use crate::paging::{Page, each};
 use crate::project::lookup::number_of;

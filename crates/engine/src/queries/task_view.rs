@@ -18,6 +18,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     let newest = row.newest().cloned();
     let (log_from, first_in_line) = (row.log_from(), row.first_in_line());
     let (is_suspended, past) = (row.is_suspended(), row.suspensions());
+    let call = row.batch_view(id);
     let has_expired = crate::task::expiry::has_expired(&row);
     let cause = (row.state == TaskState::Ended(End::Error)).then(|| row.cause());
     let first_throttled = row.flow.outcome.throttled.map_or(u32::MAX, |it| it.attempt);
@@ -32,6 +33,7 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
     };
     TaskView {
         has_expired,
+        call,
         cause,
         expires_at: row.flow.expires_at,
         has_error: row.flow.has_error,

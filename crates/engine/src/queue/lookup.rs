@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use bessemer_model::work::{Priority, Requirements, Resources, Sharing};
+use bessemer_model::work::{Batching, Priority, Requirements, Resources, Sharing};
 use bessemer_model::{CodeId, Millis, PoolName, Position, ProjectId, QueueName};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -43,6 +43,25 @@ pub struct ReadyQueue {
     /// When the first of them was posted, about: from when it is to expire. Wrong for one with an expiration of
     /// its own.
     pub since: Millis,
+    /// Set if the code takes batches. `ready` then counts full batches, or one that is not full.
+    pub window: Option<QueueWindow>,
+}
+
+/// The next batch of a queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QueueWindow {
+    batching: Batching,
+    messages: u64,
+    /// Since when its first message has been ready.
+    since: Millis,
+}
+
+impl ReadyQueue {
+    /// Until when its messages wait for their batch to fill; `None` if they may start at `now`.
+    pub fn fills_until(&self, now: Millis) -> Option<Millis> {
+        let QueueWindow { batching, messages, since } = self.window.filter(|it| it.since <= now)?;
+        batching.fills_until(messages, since, now)
+    }
 }
 
 pub(crate) fn find_queue(
@@ -170,6 +189,16 @@ fn ready_queue(
     }
     let ahead_of_keys =
         unkeyed_ahead(view, id, &of.flow, revision.settings.scheduling.priority, &pool)?;
+    let (mut ready, mut window) = (ready, None);
+    if let Some(batching) = revision.settings.scheduling.batching() {
+        let size = worker.batch_size(&revision.settings.scheduling).unwrap_or(1);
+        let batches_max = messages_max.min(of.room().map_or(usize::MAX, |room| room as usize));
+        let (messages, _) = ready_front(view, &row, batches_max * size as usize)?;
+        let since = first.details.waits_since().unwrap_or(Millis(since));
+        let batching = Batching { size, ..batching };
+        window = Some(QueueWindow { batching, messages: messages as u64, since });
+        ready = (messages / size as usize).max(1);
+    }
     Ok(Some(ReadyQueue {
         project,
         queue: name,
@@ -184,6 +213,7 @@ fn ready_queue(
         ready,
         ahead_of_keys,
         since: Millis(since),
+        window,
     }))
 }
 

@@ -23,8 +23,8 @@ use crate::state::State;
 use crate::tables::code::RevisionRow;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{Holder, TaskRow};
-use crate::task::keys;
 use crate::task::life::hand_out;
+use crate::task::{batch, keys};
 
 pub(crate) fn apply(state: &mut State, assignments: &[Assignment]) -> Result<WorkOutcome, Refusal> {
     check(assignments)?;
@@ -41,27 +41,52 @@ fn check(assignments: &[Assignment]) -> Result<(), Rejection> {
 }
 
 fn change(state: &mut State, assignments: &[Assignment]) -> Result<Vec<Option<u32>>, Fault> {
-    let mut pools = Pools::default();
-    assignments.iter().map(|assignment| one(state, &mut pools, assignment)).collect()
+    let (mut pools, mut attempts, mut followers) = (Pools::default(), Vec::new(), 0);
+    for assignment in assignments {
+        let made = match followers < batch::FOLLOWERS_PER_COMMAND_MAX {
+            true => one(state, &mut pools, assignment)?,
+            false => None,
+        };
+        followers += made.map_or(0, |made| made.followers);
+        attempts.push(made.map(|made| made.attempt));
+    }
+    Ok(attempts)
 }
 
-/// Makes the assignment if it is possible, and returns the number of the attempt.
+#[derive(Clone, Copy)]
+pub(crate) struct Assigned {
+    pub attempt: u32,
+    /// The other tasks in its batch.
+    pub followers: usize,
+}
+
+/// Makes the assignment if it is possible.
 pub(crate) fn one(
     state: &mut State,
     pools: &mut Pools,
     one: &Assignment,
-) -> Result<Option<u32>, Fault> {
+) -> Result<Option<Assigned>, Fault> {
     let Some(open) = possible(state, pools, one)? else { return Ok(None) };
     let Open { mut code, mut row, mut runner, slot, address, revision } = open;
     let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
     slots::take(state, pools, &mut runner, &mut row, slot)?;
     grace::set_terms(&mut runner, &mut row, &revision.settings);
     let holder = (holder, runner.version().cloned());
+    let others = match revision.settings.scheduling.batch {
+        Some(size) if worker::takes_batches(state, &one.runner, &runner, &code.row)? => {
+            batch::gather(state, &code, (one.task, &mut row), size)?
+        }
+        Some(_) | None => Vec::new(),
+    };
+    let followers = others.len();
+    for (id, follower) in others {
+        hand_out(state, &mut code, id, follower, holder.clone(), address)?;
+    }
     let attempt = hand_out(state, &mut code, one.task, row, holder, address)?;
     state.save_runner(&one.runner, runner);
     state.save_code(&code)?;
     crate::limit::permits::propagate(state)?;
-    Ok(Some(attempt))
+    Ok(Some(Assigned { attempt, followers }))
 }
 
 struct Open {

@@ -91,7 +91,7 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     let Ok(address) = egress::admit(state, &slot.runner, &runner, number)? else { return Ok(None) };
     let (warm, defaults) = (&settings.program.warm, &settings.scheduling.defaults);
     // A handler always gets an SQS event. Neither setting exists before cluster version 3.
-    let batch = worker.batch.or(warm.then_some(1));
+    let batch = worker.batch_size(&settings.scheduling).or(warm.then_some(1));
     let worker = QueueWorker { pool: defaults.pool_for(worker.pool), batch, ..worker };
     let usage = state.work_usage(number)?;
     let fits = runner.incarnation == slot.incarnation

@@ -1,10 +1,10 @@
 //! Whether a runner may take a task whose code names an image or an architecture, is warm, or has
-//! `lambda_compat` or volumes.
+//! `lambda_compat`, volumes or batches.
 //!
 //! Placement never proposes a runner that is not known to provide the image. The logs of earlier
 //! releases have such assignments, so they are refused here only if `image_fallback` was off.
 
-use bessemer_model::work::{Architecture, CodeSettings, ImageFit, MountNeeds};
+use bessemer_model::work::{Architecture, Capabilities, CodeSettings, ImageFit, MountNeeds};
 
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
@@ -17,9 +17,11 @@ pub(crate) fn admit(
     settings: &CodeSettings,
 ) -> Option<ImageFit> {
     let known = runner.capabilities.as_ref();
+    let takes_batches = settings.scheduling.batch.is_some() && !settings.program.on_workers;
     if (settings.program.warm && !known.is_some_and(|it| it.handlers))
         || (settings.program.lambda_compat && !known.is_some_and(|it| it.lambda_compat))
         || settings.required_architecture().is_some_and(|it| it != Architecture::of(known))
+        || (takes_batches && !Capabilities::runs_batches(known))
         || !MountNeeds::of(&settings.program).are_met_by(known)
     {
         return None;

@@ -20,8 +20,8 @@ use crate::state::State;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, number_at, read, task};
-use crate::task::life;
 use crate::task::lost::Loss;
+use crate::task::{batch, life};
 
 pub(crate) fn apply(state: &mut State, runner: &RunnerId, joins: u64) -> Result<Outcome, Refusal> {
     if let Some(row) = check(state, runner, joins)?.filter(|row| !row.lost) {
@@ -104,9 +104,13 @@ fn lose_tasks(
         if state.is_at_least(ClusterVersion::V2) {
             // A task that ends may hand over to another code, whose row must not be on loan then.
             let mut code = state.code_of(&task)?;
+            let followers = task.followers().to_vec();
             life::lose(state, &mut code, id, task, loss)?;
             state.save_code(&code)?;
             forget(state, &code)?;
+            batch::end_followers(state, &followers, |state, code, (_, id), row| {
+                life::lose(state, code, id, row, loss)
+            })?;
             continue;
         }
         let code = match codes.remove(&task.code) {

@@ -25,6 +25,7 @@ use crate::runner::{assign, worker};
 use crate::state::State;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::{code, end_of, number_at, refill};
+use crate::task::batch::FOLLOWERS_PER_COMMAND_MAX;
 use crate::task::lookup::{Competitor, WaitingTask, startable_code, unavailable_nodes};
 
 mod shared_limits;
@@ -160,6 +161,8 @@ struct Round {
     steps: usize,
     needs_placer: bool,
     assigned: Vec<(Assignment, u32)>,
+    /// Tasks that those have taken into their batches.
+    followers: usize,
 }
 
 impl Round {
@@ -175,6 +178,7 @@ impl Round {
         while let Some(first) = self.first(state.now()) {
             let (index, head) = self.take_turn(state, first)?;
             within(self.assigned.len() + 1, assignments_max)?;
+            within(self.followers + 1, FOLLOWERS_PER_COMMAND_MAX)?;
             let mut line = self.lines.swap_remove(index);
             let task = line.tasks.remove(head);
             let takers = self.takers(state, &line.code, &task.pool)?;
@@ -310,6 +314,10 @@ impl Round {
         let count = state.rows.list(Table::Index, b"q", &end_of(b"q"), count_max + 1)?.len();
         within(count, count_max)?;
         for queue in triggered_queues(state)? {
+            if queue.fills_until(state.now()).is_some() {
+                self.needs_placer = true;
+                continue;
+            }
             let code = self.open(state, queue.code)?;
             let takers = self.takers(state, &code, &queue.pool)?;
             self.defer(&code, &takers);
@@ -403,9 +411,10 @@ impl Round {
     fn assign(&mut self, state: &mut State, task: TaskId, taker: usize) -> Result<bool, Fault> {
         let Candidate { id, row, .. } = &mut self.runners[taker];
         let one = Assignment { task, runner: id.clone(), incarnation: row.incarnation, slot: None };
-        let Some(attempt) = assign::one(state, &mut self.pools, &one)? else { return Ok(false) };
+        let Some(made) = assign::one(state, &mut self.pools, &one)? else { return Ok(false) };
         *row = state.find_runner(id)?.expect("it has just got a task");
-        self.assigned.push((one, attempt));
+        self.assigned.push((one, made.attempt));
+        self.followers += made.followers;
         Ok(true)
     }
 }

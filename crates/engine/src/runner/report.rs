@@ -8,6 +8,7 @@ use bessemer_model::limits::{
     SUCCESSOR_BYTES_MAX, TASK_MESSAGE_BYTES_MAX, WORK_TEXT_BYTES_MAX, WORKER_BATCH_MAX,
 };
 use bessemer_model::rejection::{Counted, Named};
+use bessemer_model::work::batch::BATCH_TASKS_MAX;
 use bessemer_model::work::{Cause, End, Event, LossCause, LostReason, Ran, Report, TaskState};
 use bessemer_model::{ClusterVersion, Effect, Millis, Rejection, RunnerId, TaskId, WorkOutcome};
 use bessemer_seam::kv::{KvRead, Table};
@@ -28,7 +29,7 @@ use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
 use crate::task::lost::Loss;
 use crate::task::suspension::suspend;
-use crate::task::{log, successor, throttled};
+use crate::task::{batch, log, successor, throttled};
 
 pub(crate) fn apply(state: &mut State, reports: Vec<Report>) -> Result<WorkOutcome, Refusal> {
     check(state, &reports)?;
@@ -54,30 +55,34 @@ fn check(state: &State, reports: &[Report]) -> Result<(), Rejection> {
                 check_text(Named::Command, image.len(), WORK_TEXT_BYTES_MAX)?;
             }
             Event::Ended(ran) => {
-                check_text(Named::TaskMessage, ran.message.len(), TASK_MESSAGE_BYTES_MAX)?;
-                if let Some(result) = &ran.result {
-                    check_text(Named::Result, result.body.len(), bounds(state).result_bytes_max)?;
-                    check_text(Named::Headers, result.header_bytes(), RESPONSE_HEADERS_BYTES_MAX)?;
-                    if let Some(task) = &result.successor {
-                        check_text(Named::Payload, task.payload.len(), SUCCESSOR_BYTES_MAX)?;
-                    }
-                    let count = result
-                        .failed_messages
-                        .len()
-                        .max(result.retry_hints.len())
-                        .max(result.throttled_messages.len())
-                        as u64;
-                    if count > 0 {
-                        check_count(Counted::Reservations, count, WORKER_BATCH_MAX.into())?;
-                    }
-                    check_text(
-                        Named::ContentType,
-                        result.content_type.len(),
-                        CONTENT_TYPE_BYTES_MAX,
-                    )?;
+                if !ran.items().is_empty() {
+                    let count = ran.items().len() as u64;
+                    check_count(Counted::Tasks, count, BATCH_TASKS_MAX.into())?;
                 }
+                std::iter::once(ran).chain(ran.items()).try_for_each(|it| check_end(state, it))?;
             }
         }
+    }
+    Ok(())
+}
+
+fn check_end(state: &State, ran: &Ran) -> Result<(), Rejection> {
+    check_text(Named::TaskMessage, ran.message.len(), TASK_MESSAGE_BYTES_MAX)?;
+    if let Some(result) = &ran.result {
+        check_text(Named::Result, result.body.len(), bounds(state).result_bytes_max)?;
+        check_text(Named::Headers, result.header_bytes(), RESPONSE_HEADERS_BYTES_MAX)?;
+        if let Some(task) = &result.successor {
+            check_text(Named::Payload, task.payload.len(), SUCCESSOR_BYTES_MAX)?;
+        }
+        let count = result
+            .failed_messages
+            .len()
+            .max(result.retry_hints.len())
+            .max(result.throttled_messages.len()) as u64;
+        if count > 0 {
+            check_count(Counted::Reservations, count, WORKER_BATCH_MAX.into())?;
+        }
+        check_text(Named::ContentType, result.content_type.len(), CONTENT_TYPE_BYTES_MAX)?;
     }
     Ok(())
 }
@@ -107,7 +112,7 @@ fn own(state: &State, report: &Report) -> Result<Option<TaskRow>, Fault> {
         });
         let held =
             matches!(row.state, TaskState::Assigned | TaskState::Preparing | TaskState::Running);
-        held && holds && (late || row.attempt() == report.attempt)
+        held && holds && !row.is_follower() && (late || row.attempt() == report.attempt)
     }))
 }
 
@@ -153,6 +158,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 backdate_start(attempt, state.now());
             }
             aim::begun(state, id, &mut row)?;
+            batch::start_followers(state, &row)?;
         }
         Event::Preparing | Event::Awaiting(_) | Event::Running(_) => return Ok(()),
         Event::Pinned(image) => return pin(state, &row, &image),
@@ -162,8 +168,21 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             }
         }
         Event::Ended(ran) if row.flow.steps.wait.is_some() => {
-            return give_up(state, &report.runner, id, row, |state, code, row| {
+            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
                 suspend(state, code, id, row, Some(ran.took))
+            });
+        }
+        Event::Ended(ran) if row.shares_call() && batch::has_crashed(&ran) => {
+            let loss = Loss { reason: LostReason::BatchFailed, may_have_started: true };
+            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
+                lose(state, code, id, row, loss)
+            });
+        }
+        Event::Ended(mut call) if row.flow.call.is_some() => {
+            let size = row.followers().len() + 1;
+            return give_up(state, &report.runner, id, row, |state, code, (place, id), row| {
+                let ran = batch::end_of_item(&mut call, place, size, &row);
+                end(state, code, id, row, ran)
             });
         }
         Event::Ended(mut ran) => {
@@ -171,8 +190,9 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 // It was stopped.
                 ran.end = End::Cancelled;
             }
-            return give_up(state, &report.runner, id, row, |state, code, row| {
-                end(state, code, id, row, ran)
+            let mut ran = Some(ran);
+            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
+                end(state, code, id, row, ran.take().expect("it has no followers"))
             });
         }
         event @ (Event::Lost | Event::LostBy(_)) => {
@@ -191,7 +211,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 _ => LostReason::Returned,
             };
             let loss = Loss { reason, may_have_started: row.state == TaskState::Running };
-            return give_up(state, &report.runner, id, row, |state, code, row| {
+            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
                 lose(state, code, id, row, loss)
             });
         }
@@ -237,13 +257,14 @@ fn backdate_start(attempt: &mut AttemptRow, now: Millis) {
     attempt.preparing_at = attempt.preparing_at.map(|at| at.min(started_at));
 }
 
-/// The runner has one task less, of which `becomes` says what is next.
+/// The runner has one task less. `becomes` says what is next for it and for its followers, each of
+/// which it gets with its place in the call.
 fn give_up(
     state: &mut State,
     runner: &RunnerId,
     id: TaskId,
     row: TaskRow,
-    becomes: impl FnOnce(&mut State, &mut OpenCode, TaskRow) -> Result<(), Fault>,
+    mut becomes: impl FnMut(&mut State, &mut OpenCode, (usize, TaskId), TaskRow) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let missing = || Fault::corrupt("a task's runner is missing", id.0.to_be_bytes());
     if state.is_at_least(ClusterVersion::V5) {
@@ -257,9 +278,11 @@ fn give_up(
         state.save_runner(runner, holder);
     }
     let mut code = state.code_of(&row)?;
-    becomes(state, &mut code, row)?;
+    let followers = row.followers().to_vec();
+    becomes(state, &mut code, (0, id), row)?;
     state.save_code(&code)?;
     forget(state, &code)?;
+    batch::end_followers(state, &followers, becomes)?;
     state.effects.add(Effect::TasksWaiting);
     Ok(())
 }

@@ -10,7 +10,7 @@ use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::{ClusterVersion, Rejection, RunnerId};
 use bessemer_seam::kv::Table;
 
-use crate::code::lookup::function_id;
+use crate::code::lookup::{batch_function_id, function_id};
 use crate::egress::lookup::read_project;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
@@ -45,7 +45,7 @@ pub(super) fn check(
     let reports_egress = offer.capabilities.as_ref().is_some_and(|it| it.egress.is_some());
     let is_valid =
         id.as_worker().is_some_and(|(_, name)| *id == RunnerId::of_worker(*project, name))
-            && functions.len() as u64 <= CODES_MAX
+            && functions.len() as u64 <= if is_v6 { 2 * CODES_MAX } else { CODES_MAX }
             && functions.is_sorted_by(|a, b| a < b)
             && offer.capabilities.as_ref().is_some_and(|it| !it.containers)
             && (is_v6 || !reports_egress);
@@ -99,4 +99,18 @@ pub(super) fn admit(
     let hash = || Ok::<_, Fault>(function_id(&code.name));
     let function = state.function_ids.get(code.name.as_str().as_bytes(), hash)?;
     lookup::has_function(&state.rows, id, &function)
+}
+
+/// Whether the runner's code of a batch function takes a list. During a release, some workers still
+/// have the function without `batch`, and get its tasks one by one.
+pub(super) fn takes_batches(
+    state: &State,
+    id: &RunnerId,
+    runner: &RunnerRow,
+    code: &CodeRow,
+) -> Result<bool, Fault> {
+    match runner.worker() {
+        Some(_) => lookup::has_function(&state.rows, id, &batch_function_id(&code.name)),
+        None => Ok(true),
+    }
 }

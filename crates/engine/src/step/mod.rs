@@ -13,10 +13,11 @@ use bessemer_model::limits::TASK_RETRIES_MAX;
 use bessemer_model::rejection::Quotum;
 use bessemer_model::units::{ByteSize, TimeSpan};
 use bessemer_model::work::step::{
-    JOURNAL_BYTES_MAX, JOURNALS_BYTES_MAX, STEP_NAME_BYTES_MAX, STEP_VALUE_BYTES_MAX,
-    STEP_WAIT_MAX, STEPS_MAX, Step, StepAction, StepCommand, StepKind, StepState, Wait,
+    JOURNAL_BYTES_MAX, JOURNAL_V5_BYTES_MAX, JOURNALS_BYTES_MAX, STEP_NAME_BYTES_MAX,
+    STEP_VALUE_BYTES_MAX, STEP_VALUE_V5_BYTES_MAX, STEP_WAIT_MAX, STEPS_MAX, Step, StepAction,
+    StepCommand, StepKind, StepState, Wait,
 };
-use bessemer_model::{ClusterVersion, Millis, ProjectId, Rejection, TaskId, WorkOutcome};
+use bessemer_model::{ClusterVersion, ProjectId, Rejection, TaskId, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
 use self::journal::OpenJournal;
@@ -64,7 +65,7 @@ pub(crate) fn apply(
         return Ok(WorkOutcome::Step { step: Box::new(step), existed: true });
     }
     let mut target = check_task(state, id, task, &action)?;
-    let asked = Step { run_time, ..check_input(name, action, state.now())? };
+    let asked = Step { run_time, ..check_input(state, name, action)? };
     let is_signal = is_signal(&asked);
     let (mut step, write) = check_entry(state, &target, asked)?;
     if let (Write::Nothing, Some(journal), None) =
@@ -89,6 +90,14 @@ pub(crate) fn invalid(why: impl Into<Box<str>>) -> Refusal {
     Rejection::StepInvalid { why: why.into() }.into()
 }
 
+/// The most bytes of one value, and of one journal.
+fn limits(state: &State) -> (usize, u64) {
+    match state.is_at_least(ClusterVersion::V6) {
+        true => (STEP_VALUE_BYTES_MAX, JOURNAL_BYTES_MAX),
+        false => (STEP_VALUE_V5_BYTES_MAX, JOURNAL_V5_BYTES_MAX),
+    }
+}
+
 /// Whether a command asks for a signal, and not for a wait for one.
 fn is_signal(asked: &Step) -> bool {
     asked.kind == StepKind::Signal && asked.deadline.is_none()
@@ -108,6 +117,13 @@ fn check_task(
     };
     if !fence::is_current(&task, *attempt) {
         return Err(Rejection::AttemptEnded { task: id }.into());
+    }
+    if task.flow.call.is_some() {
+        let name = &task.code_name;
+        return Err(invalid(format!(
+            "{name} runs in batches, so it cannot have steps or waits. Remove its batch setting, or \
+             move the steps into another function"
+        )));
     }
     if task.again.is_some() && matches!(action, StepAction::Wait { .. }) {
         return Err(invalid("This task has submitted its retry, so it cannot wait. Let it end"));
@@ -156,7 +172,8 @@ fn recipient(state: &State, mut id: TaskId, mut task: TaskRow) -> Result<Option<
 }
 
 /// Returns the entry that the command asks for.
-fn check_input(name: Box<str>, action: StepAction, now: Millis) -> Result<Step, Refusal> {
+fn check_input(state: &State, name: Box<str>, action: StepAction) -> Result<Step, Refusal> {
+    let (now, (bytes_max, _)) = (state.now(), limits(state));
     if !(1..=STEP_NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
         return Err(invalid(format!(
             "The name of a step must have 1 to {STEP_NAME_BYTES_MAX} bytes and no control \
@@ -180,9 +197,9 @@ fn check_input(name: Box<str>, action: StepAction, now: Millis) -> Result<Step, 
             (kind, "".into(), group, Some(now.after(timeout)))
         }
     };
-    if value.len() > STEP_VALUE_BYTES_MAX {
+    if value.len() > bytes_max {
         return Err(invalid(format!(
-            "The value of {name:?} has {} bytes; the limit is {STEP_VALUE_BYTES_MAX}. Store the \
+            "The value of {name:?} has {} bytes; the limit is {bytes_max}. Store the \
              data elsewhere and pass a reference to it",
             value.len()
         )));
@@ -265,8 +282,9 @@ fn check_room(state: &State, target: &Target, steps: u32, bytes: u64) -> Result<
             "A run may have at most {STEPS_MAX} steps, waits and signals. Continue in a new task"
         )));
     }
-    if used_bytes + bytes > JOURNAL_BYTES_MAX {
-        let max = ByteSize(JOURNAL_BYTES_MAX);
+    let (_, bytes_max) = limits(state);
+    if used_bytes + bytes > bytes_max {
+        let max = ByteSize(bytes_max);
         return Err(invalid(format!(
             "The steps of a run may have at most {max} in all. Store large results elsewhere"
         )));

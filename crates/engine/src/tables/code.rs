@@ -14,6 +14,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_settings, take_settings};
 use crate::codec::work_fields::{put_settings_fields, take_settings_fields};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::batch::BatchWindow;
 use crate::tables::closed::Closed;
 use crate::tables::code_flow::CodeFlow;
 use crate::tables::code_move::Move;
@@ -34,6 +35,9 @@ const MOVED: u8 = 80;
 const UNKNOWN: u8 = 130;
 const ADOPTING: u8 = 131;
 const POLICY: u8 = 150;
+/// Added by format 6.
+const WINDOW: u8 = 245;
+const FOLLOWERS: u8 = 246;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CodeRow {
@@ -64,6 +68,10 @@ pub(crate) struct CodeRow {
     pub moved: Option<Move>,
     pub registration: Registration,
     pub policy: CodePolicy,
+    /// Set if the newest revision takes batches.
+    pub window: Option<BatchWindow>,
+    /// Those of `running` that follow another task in a batch.
+    pub followers: u64,
 }
 
 /// Whether tasks were submitted before the code package existed (`code/unknown.rs`).
@@ -161,8 +169,18 @@ impl CodeRow {
             return Some(0);
         }
         let more = u64::from(mutants::on(Mutant::LimitOffByOne));
-        let free = |max| (u64::from(max) + more).saturating_sub(self.running);
+        let free = |max| (u64::from(max) + more).saturating_sub(self.calls());
         self.concurrency_max.map(free).into_iter().chain(self.flow.starts_min()).min()
+    }
+
+    /// What its concurrency limit counts: a batch is one call.
+    pub fn calls(&self) -> u64 {
+        self.running.saturating_sub(self.followers)
+    }
+
+    /// Until when its tasks without a key wait for their batch to fill.
+    pub fn fills_until(&self) -> Option<Millis> {
+        self.window?.fills_until
     }
 
     /// The same row, as it is saved at `now`.
@@ -198,6 +216,8 @@ impl CodeRow {
         writer.flag_field(UNKNOWN, self.registration == Registration::Unknown);
         writer.flag_field(ADOPTING, self.registration == Registration::Adopting);
         self.policy.put_field(&mut writer, POLICY);
+        writer.field(WINDOW, self.window, BatchWindow::put);
+        writer.number_field(FOLLOWERS, self.followers, 0);
         writer.finish()
     }
 
@@ -228,6 +248,8 @@ impl CodeRow {
                 false => Registration::Done,
             },
             policy: CodePolicy::take_field(&mut reader, POLICY)?,
+            window: reader.field(WINDOW, BatchWindow::take)?,
+            followers: reader.number_field(FOLLOWERS, 0)?,
         };
         reader.end()?;
         Ok(row)

@@ -38,6 +38,7 @@ pub mod annotations;
 pub mod application;
 pub mod attempt;
 pub mod audit;
+pub mod batch;
 pub mod bucket;
 pub mod closed;
 pub mod code;

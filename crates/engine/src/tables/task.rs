@@ -4,7 +4,8 @@
 //! Table `Row`: `J` id → row. Table `Body`: id → payload, then headers, then context (messages have far larger ids). Table `Index`:
 //! `W` code, priority, pool, id: waits, the first of a pool goes first · `O` runner, id: is there · `Y` project
 //! number, id from the newest: all.
-//! Invariant: a task is in `W`, in `O`, in a list of `history.rs`, or has a timer that ends its delay.
+//! Invariant: a task is in `W`, in `O`, in a list of `history.rs`, has a timer that ends its delay, or follows
+//! another one in a batch.
 
 use core::net::Ipv4Addr;
 
@@ -512,6 +513,7 @@ fn put_attempt(writer: &mut Writer, attempt: &AttemptRow) {
         Some(LostReason::InstanceLost) => 7,
         Some(LostReason::Killed) => 20,
         Some(LostReason::TunnelLost) => 21,
+        Some(LostReason::BatchFailed) => 22,
     });
     put_took(writer, attempt.took);
     writer.var(attempt.log_from);
@@ -536,6 +538,7 @@ fn take_attempt(reader: &mut Reader<'_>) -> Result<AttemptRow, DecodeError> {
             7 => Some(LostReason::InstanceLost),
             20 => Some(LostReason::Killed),
             21 => Some(LostReason::TunnelLost),
+            22 => Some(LostReason::BatchFailed),
             other => return Err(reader.unknown(other)),
         },
         took: take_took(reader)?,

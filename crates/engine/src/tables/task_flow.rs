@@ -13,6 +13,7 @@ use crate::codec::task_group::{put_link, take_link};
 use crate::codec::task_options::{put_early_id, take_early_id};
 use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
+use crate::tables::batch::BatchCall;
 use crate::tables::lineage::{Children, ProvenanceRun};
 use crate::tables::task_key;
 use crate::tables::task_outcome::TaskOutcome;
@@ -53,6 +54,7 @@ const GRANTED_GRACE: u8 = 210;
 const JOB: u8 = 158;
 const EARLY_IDS: u8 = 230;
 const EARLY_ID: u8 = 231;
+const CALL: u8 = 245;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -90,7 +92,7 @@ pub(crate) struct TaskFlow {
     pub slot: Option<u32>,
     /// Its concurrency, while it is in a mixed slot whose first task had another one.
     pub own_concurrency: Option<u32>,
-    /// An instance that it shared has died, so it shares none again.
+    /// An instance or a call that it shared has died, so it shares neither again.
     pub runs_alone: bool,
     /// The task whose token submitted its first try.
     pub started_by: Option<TaskId>,
@@ -113,6 +115,7 @@ pub(crate) struct TaskFlow {
     /// newest last.
     pub early_ids: Vec<EarlyId>,
     pub outcome: TaskOutcome,
+    pub call: Option<Box<BatchCall>>,
 }
 
 /// What the submit of a task asked for, where the row cannot show it before the registration.
@@ -148,6 +151,7 @@ impl TaskFlow {
             job: None,
             early_ids: Vec::new(),
             outcome: self.outcome.for_retry(),
+            call: None,
             ..self.clone()
         }
     }
@@ -190,6 +194,7 @@ impl TaskFlow {
         put_list_field(writer, EARLY_IDS, &self.early_ids, put_early_id);
         writer.field(EARLY_ID, self.early_id.as_ref(), put_early_id);
         self.outcome.put_fields(writer);
+        writer.field(CALL, self.call.as_deref(), BatchCall::put);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -238,6 +243,7 @@ impl TaskFlow {
             early_ids: take_list_field(reader, EARLY_IDS, take_early_id)?,
             early_id: reader.field(EARLY_ID, take_early_id)?,
             outcome: TaskOutcome::take_fields(reader)?,
+            call: reader.field(CALL, BatchCall::take)?.map(Box::new),
         })
     }
 }

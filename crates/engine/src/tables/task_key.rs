@@ -32,6 +32,8 @@ const LISTED_IN: u8 = 152;
 const WAITS_FOR_SHARED: u8 = 153;
 /// Added by format 6.
 const IS_INHERITED: u8 = 170;
+const SINCE: u8 = 245;
+const IS_FILLING: u8 = 246;
 
 /// Starts the name of an inherited key. No key has a control character.
 const INHERITED: char = '\u{1}';
@@ -60,6 +62,10 @@ pub(crate) struct KeyRow {
     pub waits_for_shared: bool,
     /// Its tasks have inherited the key, so it has no concurrency limit and no rate.
     pub is_inherited: bool,
+    /// As `BatchWindow::since`.
+    pub since: Option<Millis>,
+    /// It is closed only because its batch is not full.
+    pub is_filling: bool,
 }
 
 /// The waiting tasks of one key, priority and pool.
@@ -83,6 +89,10 @@ pub enum KeyLimit {
     Paused,
     /// A task has paused it.
     Backoff {
+        until: Millis,
+    },
+    /// Its batch is not full.
+    Batch {
         until: Millis,
     },
 }
@@ -235,6 +245,7 @@ impl KeyRow {
     pub fn closed_by(&self, wake_at: Option<Millis>) -> KeyLimit {
         match wake_at {
             _ if self.own.paused => KeyLimit::Paused,
+            Some(until) if self.is_filling => KeyLimit::Batch { until },
             Some(until) if self.backoff.until() >= wake_at => KeyLimit::Backoff { until },
             Some(until) => KeyLimit::Rate { until },
             None => KeyLimit::Concurrency,
@@ -265,6 +276,8 @@ impl KeyRow {
         writer.field(LISTED_IN, self.listed_in, Writer::var);
         writer.flag_field(WAITS_FOR_SHARED, self.waits_for_shared);
         writer.flag_field(IS_INHERITED, self.is_inherited);
+        writer.field(SINCE, self.since.map(|at| at.0), Writer::var);
+        writer.flag_field(IS_FILLING, self.is_filling);
         writer.finish()
     }
 
@@ -287,6 +300,8 @@ impl KeyRow {
             listed_in: reader.field(LISTED_IN, Reader::var)?,
             waits_for_shared: reader.flag_field(WAITS_FOR_SHARED)?,
             is_inherited: reader.flag_field(IS_INHERITED)?,
+            since: reader.field(SINCE, Reader::var)?.map(Millis),
+            is_filling: reader.flag_field(IS_FILLING)?,
         };
         reader.end()?;
         Ok(row)

@@ -52,6 +52,7 @@ const LIMIT: u8 = 152;
 const SHARED_KEY: u8 = 153;
 const KEY_SETTINGS: u8 = 154;
 const ADOPT_HISTORY: u8 = 160;
+const BATCH: u8 = 175;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -98,6 +99,8 @@ pub(crate) enum Timer {
     TaskGroup { due: Millis, group: TaskGroupId },
     /// A code's rate limit allows a start again.
     Rate { due: Millis, code: CodeId },
+    /// A code's tasks without a key have waited long enough for their batch to fill.
+    Batch { due: Millis, code: CodeId },
     /// A key's rate limit allows a start again, or an idle key is forgotten.
     Key { due: Millis, code: CodeId, key: Box<str> },
     /// A code's changed limits, or its deletion, reach more keys. The value is the first of them.
@@ -156,6 +159,7 @@ impl Timer {
             | Timer::TaskGroup { due, .. }
             | Timer::History { due, .. }
             | Timer::Rate { due, .. }
+            | Timer::Batch { due, .. }
             | Timer::Key { due, .. }
             | Timer::Keys { due, .. }
             | Timer::Adopt { due, .. }
@@ -195,6 +199,7 @@ impl Timer {
             Timer::TaskGroup { group, .. } => (TASK_GROUP, group.0),
             Timer::History { project, .. } => (HISTORY, *project),
             Timer::Rate { code, .. } => (RATE, code.0),
+            Timer::Batch { code, .. } => (BATCH, code.0),
             Timer::Key { code, .. } => (KEY, code.0),
             Timer::Keys { code, .. } => (KEYS, code.0),
             Timer::Adopt { code, .. } => (ADOPT, code.0),
@@ -250,6 +255,7 @@ impl Timer {
             | Timer::History { .. }
             | Timer::AdoptHistory { .. }
             | Timer::Rate { .. }
+            | Timer::Batch { .. }
             | Timer::Keys { .. }
             | Timer::Adopt { .. }
             | Timer::ReferenceParts { .. }
@@ -298,6 +304,7 @@ impl Timer {
             HISTORY => Timer::History { due, project: subject },
             INDEX_PACKAGES => Timer::IndexPackages { due, from: PackageId(subject) },
             RATE => Timer::Rate { due, code: CodeId(subject) },
+            BATCH => Timer::Batch { due, code: CodeId(subject) },
             KEY => {
                 let key = task_key::decode_name(reader.rest())?;
                 Timer::Key { due, code: CodeId(subject), key }

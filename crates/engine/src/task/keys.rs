@@ -10,6 +10,7 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
+use crate::code::window;
 use crate::codec::bytes::Reader;
 use crate::fault::Fault;
 use crate::limit::{key_settings, shared_keys};
@@ -35,14 +36,15 @@ pub(crate) fn check(key: &str) -> Result<(), Rejection> {
     )))
 }
 
-/// Whether the task's key, if it has one, allows a start now.
+/// Whether the task's key, if it has one, and the window of its batch allow a start now.
 pub(crate) fn may_start(state: &State, code: &OpenCode, task: &TaskRow) -> Result<bool, Fault> {
     if task.flow.key.is_empty() {
-        return Ok(true);
+        return Ok(code.row.fills_until().is_none());
     }
     let name = task.flow.key_name();
     let row = task_key::get(&state.rows, code.id, &name)?;
-    Ok(row.limit(&code.row.flow.limits, state.now()).is_none()
+    Ok(!row.is_filling
+        && row.limit(&code.row.flow.limits, state.now()).is_none()
         && shared_keys::limit(state, code, &name)?.is_none())
 }
 
@@ -65,6 +67,9 @@ pub(crate) fn enqueue(
         queue.first = queue.first.min(id);
     } else if queues.len() < TASK_KEY_QUEUES_MAX {
         queues.push(KeyQueue { priority, pool: pool.clone(), first: id, turn: None });
+    }
+    if code.row.window.is_some() {
+        key.row.since = window::since_with(key.row.since, key.row.waiting, task);
     }
     key.row.waiting += 1;
     code.row.flow.waiting += 1;
@@ -91,6 +96,9 @@ pub(crate) fn dequeue(
     code.row.flow.waiting -= 1;
     if exit == Exit::Started {
         key.row.running += 1;
+        if code.row.window.is_some() {
+            key.row.since = window::since_of(state, key.row.queues.iter().map(|it| it.first))?;
+        }
         if let Some(rate) = key.row.rate(&code.row.flow.limits)
             && !(task.retry > 0 && mutants::on(Mutant::RetrySkipsKeyRate))
         {
@@ -223,7 +231,16 @@ impl<'a> OpenKey<'a> {
         let shared = shared_keys::follow(state, code, self.name, &mut self.row)?;
         let (flow, now) = (&mut code.row.flow, state.now());
         let own = self.row.limit(&flow.limits, now).filter(|_| self.row.waiting > 0);
-        let limit = own.or(shared);
+        let batching = code.row.window.map(|it| it.batching).filter(|_| self.row.waiting > 0);
+        // A rewound clock must not leave the window's start in the future.
+        self.row.since = batching.and(self.row.since).min(Some(now));
+        let filling = batching.zip(self.row.since).and_then(|(batching, since)| {
+            batching
+                .fills_until(self.row.waiting, since, now)
+                .map(|until| KeyLimit::Batch { until })
+        });
+        let limit = own.or(shared).or(filling);
+        self.row.is_filling = matches!(limit, Some(KeyLimit::Batch { .. }));
         self.row.waits_for_shared = own.is_none() && shared.is_some();
         self.row.backoff = self.row.backoff.at(now);
         for queue in &mut self.row.queues {
@@ -242,7 +259,9 @@ impl<'a> OpenKey<'a> {
         flow.limited = flow.limited + self.row.limited() - self.limited_before;
         let is_idle = self.row.size_class().is_none();
         let due = match limit {
-            Some(KeyLimit::Rate { until } | KeyLimit::Backoff { until }) => Some(until),
+            Some(
+                KeyLimit::Rate { until } | KeyLimit::Backoff { until } | KeyLimit::Batch { until },
+            ) => Some(until),
             None if is_idle => {
                 let rate = self.row.rate(&flow.limits);
                 rate.and_then(|rate| self.row.bucket.full_at(rate, now))

@@ -14,7 +14,7 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::apply::work::OpenCode;
 use crate::code::lookup::revision_to_run;
 use crate::code::move_waiting::move_one;
-use crate::code::{limits, unknown};
+use crate::code::{limits, unknown, window};
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
 use crate::limit::permits;
@@ -24,6 +24,7 @@ use crate::schedule::overlap;
 use crate::state::State;
 use crate::stats::tasks as stats;
 use crate::step::journal;
+use crate::tables::batch::BatchCall;
 use crate::tables::code;
 use crate::tables::log::LogSpan;
 use crate::tables::number_at;
@@ -238,6 +239,8 @@ fn wait(
         aim::watch(state, id, row)?;
     }
     code.row.waiting += 1;
+    window::entered(state, code, row);
+    row.flow.call = None;
     state.effects.add(Effect::TasksWaiting);
     if !row.attempts.is_empty() && mutants::on(Mutant::LostWithItsRunner) {
         return Ok(());
@@ -258,7 +261,7 @@ fn leave_line(
     row.closed = row.closed_at(state.closed(code)?.after(of_key));
     code.row.waiting -= 1;
     state.rows.delete(Table::Index, task::waiting_key(code.id, row, id));
-    Ok(())
+    window::left(state, code, row, exit)
 }
 
 /// A delay is over.
@@ -313,7 +316,7 @@ pub(crate) fn requeue(
 }
 
 /// Gives a waiting task to a runner, and returns the number of that attempt. The caller counts it
-/// there.
+/// there, unless it is a follower in a batch, which counts towards no limit.
 pub(crate) fn hand_out(
     state: &mut State,
     code: &mut OpenCode,
@@ -325,7 +328,8 @@ pub(crate) fn hand_out(
     let row = &mut task;
     assert_eq!(row.state, TaskState::Waiting, "only what waits is handed out");
     assert_eq!(row.revision, code.row.revision_for(row.revision), "its move was applied");
-    leave_line(state, code, id, row, Exit::Started)?;
+    let exit = if row.is_follower() { Exit::Removed } else { Exit::Started };
+    leave_line(state, code, id, row, exit)?;
     let revision = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
     if revision != row.revision {
         need(state, row, -1)?;
@@ -335,13 +339,19 @@ pub(crate) fn hand_out(
     if state.is_at_least(ClusterVersion::V4) && !code.row.on_workers {
         code.row.recent.note(&holder.runner, row.revision, state.now());
     }
-    limits::charge(state, code, row);
-    permits::take(state, code, row)?;
+    if row.is_follower() {
+        code.row.followers += 1;
+    } else {
+        limits::charge(state, code, row);
+        permits::take(state, code, row)?;
+    }
     code.row.running += u64::from(counts(&TaskState::Assigned));
     count_running(state, row, 1)?;
     row.state = TaskState::Assigned;
-    state.rows.insert(Table::Index, task::held_key(&holder.runner, id), Vec::new());
-    state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task: id });
+    if !row.is_follower() {
+        state.rows.insert(Table::Index, task::held_key(&holder.runner, id), Vec::new());
+        state.effects.add(Effect::RunnerChanged { runner: holder.runner.clone(), task: id });
+    }
     row.attempts.push(AttemptRow {
         holder,
         assigned_at: state.now(),
@@ -369,7 +379,8 @@ fn count_running(state: &mut State, row: &TaskRow, change: i64) -> Result<(), Fa
     stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.running = usage.running.checked_add_signed(change).expect("what runs was counted");
-    if row.flow.slot.is_some() {
+    // Neither kind of task has a slot of its own.
+    if row.flow.slot.is_some() || row.is_follower() {
         usage.shared_tasks = usage.shared_tasks.checked_add_signed(change).expect("it was counted");
     }
     state.save_work_usage(project, usage);
@@ -384,6 +395,13 @@ fn hand_back(
     row: &mut TaskRow,
 ) -> Result<(), Fault> {
     code.row.running -= u64::from(counts(&row.state));
+    if row.is_follower() {
+        code.row.followers -= 1;
+        return count_running(state, row, -1);
+    }
+    if let Some(BatchCall::First { followers, .. }) = row.flow.call.as_deref_mut() {
+        followers.clear();
+    }
     keys::release(state, code, row)?;
     permits::release(state, row)?;
     if let Some(holder) = row.holder() {
@@ -409,7 +427,9 @@ pub(crate) fn lose(
         if state.is_at_least(ClusterVersion::V2) { loss.reason } else { LostReason::Unrecorded };
     let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
     (attempt.ended_at, attempt.lost) = (Some(state.now()), Some(reason));
-    row.flow.runs_alone |= reason == LostReason::InstanceLost;
+    let has_batch_died = matches!(reason, LostReason::BatchFailed | LostReason::Killed);
+    row.flow.runs_alone |=
+        reason == LostReason::InstanceLost || has_batch_died && row.shares_call();
     if let Some(ran) = lost::end(state, &row, Loss { reason, ..loss })? {
         return finish(state, code, id, row, ran);
     }

@@ -144,7 +144,10 @@ pub(crate) fn startable_code(
                 Ok::<_, Fault>((!is_passed).then_some(task))
             };
             let (line, start) = (task::waiting(id, priority, pool), tasks.len());
-            let (mut page, mut passed) = (Page::first(tasks_max), 0);
+            // The first task of a batch function takes those behind it along.
+            let per_line = row.window.map_or(tasks_max, |_| 1);
+            let count = if row.fills_until().is_some() { 0 } else { per_line };
+            let (mut page, mut passed) = (Page::first(count), 0);
             // Each further page replaces the tasks that were passed over in the one before.
             while page.count > 0 && passed < BLOCKED_TASKS_MAX {
                 let mut keys = Vec::new();
@@ -161,7 +164,8 @@ pub(crate) fn startable_code(
             }
             if row.flow.waiting > 0 {
                 let (flow, link) = (&row.flow, row.policy.link.as_ref());
-                let turns = Turns { view, code: id, flow, link, priority, pool, load };
+                let turns =
+                    Turns { view, code: id, flow, link, priority, pool, per_key: per_line, load };
                 let unkeyed = tasks.split_off(start);
                 tasks.extend(turns.merge(unkeyed, tasks_max, BLOCKED_TASKS_MAX)?);
             }

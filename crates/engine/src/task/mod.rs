@@ -2,6 +2,7 @@
 
 mod abort;
 pub(crate) mod backoff;
+pub(crate) mod batch;
 pub(crate) mod by_message;
 pub(crate) mod cancel;
 pub(crate) mod chain;

@@ -212,8 +212,12 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         }
         ["held", runner] => {
             let held = read_work::held(&view, &RunnerId::new(*runner)).unwrap();
-            let evicted = |is| if is { " evicted" } else { "" };
-            held.iter().map(|one| world.name_of('t', one.task.0) + evicted(one.evicted)).collect()
+            let order = |one: &bessemer_model::work::HeldTask| match (one.evicted, one.cancelled) {
+                (true, _) => " evicted",
+                (_, true) => " cancelled",
+                _ => "",
+            };
+            held.iter().map(|one| world.name_of('t', one.task.0) + order(one)).collect()
         }
         ["address-use", address] => {
             let (mut found, address) =

@@ -173,7 +173,8 @@ fn live(world: &World, project: &ProjectId) -> Vec<TaskView> {
 }
 
 fn holds(world: &World, task: &TaskView, message: MessageId) -> bool {
-    match result_kind(&world.engine.kv().view(), task.id).unwrap() {
+    let attempt = bessemer_model::AttemptId { task: task.id, number: task.attempts.len() as u32 };
+    match result_kind(&world.engine.kv().view(), attempt).unwrap() {
         Some(ResultKind::Batch(messages)) => messages.contains(&message),
         _ => task.message_id == Some(message),
     }

@@ -2,15 +2,16 @@
 //! Its retry hint: `retry=never` or `retry=SECONDS`; that of a message: `failed=m1:never`.
 //! `raised` makes the result a handler's exception. `next=CODE:TASK` is a successor,
 //! whose reference is its code's name. `cause=throttled` is the cause of a failure, and
-//! `throttled=m1,m2` lists the failed messages that have it.
+//! `throttled=m1,m2` lists the failed messages that have it. `items=BODY,!,!never,!throttled` are the
+//! ends of a batch's tasks, where `!` is a failure.
 
-use bessemer_model::work::{Cause, RetryHint, TaskResult};
+use bessemer_model::work::{Cause, End, Ran, RetryHint, TaskResult, Took};
 use bessemer_seam::retry_hint;
 
 use crate::words::{long, message_id};
 use crate::world::World;
 
-const PARTS: [&str; 4] = ["result=", "location=", "failed=", "next="];
+const PARTS: [&str; 5] = ["result=", "location=", "failed=", "next=", "items="];
 
 pub fn is_part(word: &str) -> bool {
     PARTS.iter().any(|part| word.starts_with(part))
@@ -21,9 +22,9 @@ pub fn is_part(word: &str) -> bool {
 }
 
 pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
-    let [body, location, failed, next] =
+    let [body, location, failed, next, items] =
         PARTS.map(|part| words.iter().find_map(|word| word.strip_prefix(part)));
-    body.or(location).or(failed).or(next)?;
+    body.or(location).or(failed).or(next).or(items)?;
     let successor = next.and_then(|word| word.split_once(':')).map(|(code, word)| {
         let mut task = Box::new(crate::work_words::task(code, word));
         task.options.reference = code.into();
@@ -48,8 +49,23 @@ pub fn result(world: &World, words: &[&str]) -> Option<Box<TaskResult>> {
             .map(|name| message_id(world, name))
             .collect(),
         successor,
+        items: items.into_iter().flat_map(|list| list.split(',')).map(item).collect(),
         ..TaskResult::default()
     }))
+}
+
+fn item(word: &str) -> Ran {
+    let failure = word.strip_prefix('!');
+    let cause = failure.map(|name| Cause::of_handler(name).unwrap_or(Cause::Raised));
+    let result = TaskResult { body: long(word).into(), ..TaskResult::default() };
+    Ran {
+        end: if failure.is_some() { End::Error } else { End::Complete },
+        message: "".into(),
+        took: Took::default(),
+        result: failure.is_none().then(|| Box::new(result)),
+        retry: failure.and_then(retry_hint::parse),
+        cause,
+    }
 }
 
 pub fn cause(words: &[&str]) -> Option<Cause> {

@@ -81,6 +81,8 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
                 settings.program.instance_concurrency = Some(number(count) as u32)
             }
             Some(("min", count)) => settings.scheduling.warm_min = number(count) as u32,
+            Some(("batch", size)) => settings.scheduling.batch = Some(number(size) as u32),
+            Some(("batch-wait", time)) => settings.scheduling.batch_wait = Some(millis(time)),
             None if *word == "writable" => settings.program.writable_root = true,
             None => settings.scheduling.priority = priority(word),
             other => panic!("cannot read setting {other:?}"),

@@ -110,7 +110,7 @@ fn the_wait_of_a_cancelled_task_times_out_at_its_deadline() {
 
 #[test]
 fn a_loop_stops_at_a_limit_and_its_journal_is_read_and_deleted_in_parts() {
-    for (value, count, limit) in [("a", STEPS_MAX, "1000 steps"), ("x%65536", 127, "8 MiB")] {
+    for (value, count, limit) in [("a", STEPS_MAX, "1000 steps"), ("x%1048576", 31, "32 MiB")] {
         let mut world = running();
         for index in 0..count {
             say_all(&mut world, &format!("step t1.1 s{index} {value}"));

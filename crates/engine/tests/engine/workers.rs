@@ -3,13 +3,14 @@
 //! ```text
 //! worker a#1 2 f,g [POOL]    joins as worker/N/a with 2 slots and these functions
 //! worker a#1 2 =f,g          the same with only their digest
+//! worker a#1 2 f,f[]         its code of `f` takes batches
 //! worker a#1 2 f version=shop/v1
 //! worker a#1 2 f egress=1:ready[,rev=2][,broken]     with a report, in the words of `offer`
 //! ```
 
 use std::collections::BTreeSet;
 
-use bessemer_engine::read_workers::{self, function_id};
+use bessemer_engine::read_workers::{self, batch_function_id, function_id};
 use bessemer_engine::{read_applications, read_demand, read_pools, read_work};
 use bessemer_model::limits::{APPLICATION_REGISTRATIONS_MAX, REVISIONS_MAX, WORKERS_DEFAULT};
 use bessemer_model::work::Capabilities;
@@ -38,7 +39,10 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
     let runner = RunnerId::of_worker(project, name);
     let mut join =
         work_words::command(world, &[&["join", runner.as_str(), *slots], pools].concat())?;
-    let id = |name: &str| function_id(&CodeName::new(name));
+    let id = |name: &str| match name.strip_suffix("[]") {
+        Some(name) => batch_function_id(&CodeName::new(name)),
+        None => function_id(&CodeName::new(name)),
+    };
     let ids: BTreeSet<_> = list.split(',').filter(|_| !list.starts_with('=')).map(id).collect();
     let digest = id(list.trim_start_matches('='));
     if let WorkCommand::JoinRunner { capabilities, .. } = &mut join {

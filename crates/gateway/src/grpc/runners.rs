@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bessemer_model::limits::{LOG_PART_BYTES_MAX, PACKAGE_PART_BYTES, RESULT_BYTES_MAX};
+use bessemer_model::limits::{LOG_PART_BYTES_MAX, PACKAGE_PART_BYTES};
+use bessemer_model::work::batch::BATCH_RESPONSE_BYTES_MAX;
 use bessemer_model::work::worker_version::{VersionId, WorkerVersion};
 use bessemer_model::{ClusterVersion, CodeName, PackageId, Rejection, RunnerId, TaskId};
 use bessemer_remote::shapes::{self, Unreadable};
@@ -33,10 +34,11 @@ use crate::handlers::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::{Refusal, log};
 
-/// Of one request. The largest has one part of an attempt's log and its result; a runner merges only
+/// Of one request. The largest has one part of an attempt's log and the response to a batch; a runner merges only
 /// smaller reports.
-pub(super) const REQUEST_BYTES_MAX: usize = 2 << 20;
-const _: () = assert!(LOG_PART_BYTES_MAX + RESULT_BYTES_MAX + (64 << 10) <= REQUEST_BYTES_MAX);
+pub(super) const REQUEST_BYTES_MAX: usize = 5 << 20;
+const _: () =
+    assert!(LOG_PART_BYTES_MAX + BATCH_RESPONSE_BYTES_MAX + (64 << 10) <= REQUEST_BYTES_MAX);
 
 fn unreadable(why: Unreadable) -> Refusal {
     Refusal::Bad(why.to_string())
@@ -101,12 +103,13 @@ impl Handler for RunnerJoinRequest {
             return Ok(joined(desk.join(offer, again).await?));
         };
         let names = functions.names.into_iter().map(CodeName::new).collect();
+        let batch_names = functions.batch_names.into_iter().map(CodeName::new).collect();
         let id = (!functions.version.is_empty())
             .then(|| VersionId::new(&functions.application, &functions.version));
         let git_commit = functions.git_commit.into();
         let version = id.transpose()?.map(|id| WorkerVersion { id, git_commit });
         let (digest, is_starting) = (functions.digest.to_vec(), functions.starting);
-        let functions = WorkerFunctions { digest, names, version, is_starting };
+        let functions = WorkerFunctions { digest, names, batch_names, version, is_starting };
         Ok(match desk.join_worker(offer, again, functions).await? {
             WorkerJoin::NeedsFunctions => {
                 RunnerJoinResponse { needs_functions: true, ..Default::default() }

@@ -100,6 +100,7 @@ fn shown_key(
         Some(KeyLimit::Concurrency) => "key_concurrency",
         Some(KeyLimit::Rate { .. }) => "key_rate",
         Some(KeyLimit::Paused) => "paused",
+        Some(KeyLimit::Batch { .. }) => "batch_wait",
         Some(KeyLimit::Backoff { .. }) => "backoff",
     };
     CodeKey {

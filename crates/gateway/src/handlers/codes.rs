@@ -66,6 +66,8 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
             None => v1::RevisionPolicy::Unspecified,
         }),
         instance_concurrency: settings.program.instance_concurrency,
+        batch: settings.scheduling.batch,
+        batch_wait_ms: settings.scheduling.batch_wait.map(|wait| wait.0),
         on_abort: settings.scheduling.on_abort.map(|code| code.to_string()).unwrap_or_default(),
         pool: settings.scheduling.defaults.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         timeout_ms: settings.scheduling.defaults.timeout.map(|timeout| timeout.0),

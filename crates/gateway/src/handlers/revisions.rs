@@ -87,6 +87,8 @@ fn settings(given: v1::CodeSettings, project: &ProjectId) -> Result<CodeSettings
             architecture: architecture.transpose().map_err(Refusal::Bad)?,
             at_most_once: given.at_most_once,
             disconnect_grace: given.disconnect_grace_ms.map(Millis),
+            batch: given.batch,
+            batch_wait: given.batch_wait_ms.map(Millis),
             revision_policy: match listed("revision_policy", given.revision_policy)? {
                 Some(v1::RevisionPolicy::Latest) => Some(RevisionPolicy::Latest),
                 Some(v1::RevisionPolicy::Pinned) => Some(RevisionPolicy::Pinned),

@@ -183,6 +183,8 @@ pub(super) fn task(view: TaskView) -> Task {
             .filter(|it| it.ended_at.is_some() && !it.lost && it.took.run > Millis::ZERO)
             .map(|it| it.took.run.0),
         batch: view.batch.map(|it| v1::TaskBatch { messages: it.messages, failed: it.failed }),
+        batch_size: view.call.map(|call| call.size),
+        batch_first_task: view.call.map(|call| call.first.to_string()),
         message_id: view.message_id.map(|id| id.to_string()),
         result_bytes: view.result_bytes,
         parent: view.parent.map(|id| id.to_string()),

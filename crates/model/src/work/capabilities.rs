@@ -99,6 +99,11 @@ impl Capabilities {
         runner.is_some_and(|runner| runner.mixed_concurrency)
     }
 
+    /// Whether a runner understands the response to a batch. The same release added `grace_request`.
+    pub fn runs_batches(runner: Option<&Capabilities>) -> bool {
+        runner.is_some_and(|runner| runner.grace_request.is_some())
+    }
+
     /// The version of a worker's code, if it reports one.
     pub fn worker_version(&self) -> Option<&WorkerVersion> {
         self.worker.as_ref()?.version.as_ref()
@@ -142,6 +147,8 @@ pub struct Requirements {
     /// `None` for any.
     pub architecture: Option<Architecture>,
     pub mounts: MountNeeds,
+    /// It must understand the response to a batch. A worker says that for each function instead.
+    pub batches: bool,
 }
 
 /// What a runner must mount in the sandbox of a task.
@@ -185,7 +192,16 @@ impl Requirements {
         let (image, architecture) =
             (settings.program.image.clone(), settings.required_architecture());
         let mounts = MountNeeds::of(&settings.program);
-        Requirements { image, newer_setting, handlers, lambda_compat, architecture, mounts }
+        let batches = settings.scheduling.batch.is_some() && !settings.program.on_workers;
+        Requirements {
+            image,
+            newer_setting,
+            handlers,
+            lambda_compat,
+            architecture,
+            mounts,
+            batches,
+        }
     }
 
     /// Whether the runner's CPU can run the revision's native code, if it has any.
@@ -201,6 +217,7 @@ impl Requirements {
             && (!self.lambda_compat || runner.is_some_and(|runner| runner.lambda_compat))
             && self.match_architecture_of(runner)
             && self.mounts.are_met_by(runner)
+            && (!self.batches || Capabilities::runs_batches(runner))
     }
 }
 

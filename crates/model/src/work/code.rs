@@ -125,6 +125,10 @@ pub struct Scheduling {
     pub architecture: Option<Architecture>,
     /// `None` acts as `Pinned`, but the next upload through `/v1` replaces it with `Latest`.
     pub revision_policy: Option<RevisionPolicy>,
+    /// Tasks that share one call of the handler, up to `BATCH_TASKS_MAX`. Needs cluster version 6.
+    pub batch: Option<u32>,
+    /// As `Batching::wait`; `None` for the default. Requires `batch`.
+    pub batch_wait: Option<Millis>,
     pub defaults: TaskDefaults,
 }
 

@@ -199,7 +199,10 @@ impl WorkCommand {
             }
             WorkCommand::UpdateApplication(update) if update.names_pause() => ClusterVersion::V6,
             WorkCommand::PutCode { settings, .. }
-                if settings.scheduling.is_pinned() || settings.program.has_newer_resources() =>
+                if settings.scheduling.is_pinned()
+                    || settings.program.has_newer_resources()
+                    || settings.scheduling.batch.is_some()
+                    || settings.scheduling.batch_wait.is_some() =>
             {
                 ClusterVersion::V6
             }

@@ -4,6 +4,7 @@
 
 pub mod application;
 mod architecture;
+pub mod batch;
 mod bounds;
 pub mod capabilities;
 pub mod cause;
@@ -39,6 +40,7 @@ pub mod worker;
 pub mod worker_version;
 
 pub use architecture::Architecture;
+pub use batch::{BatchView, Batching};
 pub use bounds::Bounds;
 pub use capabilities::{Capabilities, ImageFit, MountNeeds, Requirements};
 pub use cause::{Cause, HANDLER_ERROR};

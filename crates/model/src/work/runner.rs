@@ -291,6 +291,12 @@ impl Ran {
         self.cause.is_some()
             || !self.took.usage.is_empty()
             || self.result.as_ref().is_some_and(|result| !result.throttled_messages.is_empty())
+            || !self.items().is_empty()
+    }
+
+    /// `TaskResult::items` of its result.
+    pub fn items(&self) -> &[Ran] {
+        self.result.as_ref().map_or(&[], |result| &result.items)
     }
 }
 

@@ -8,9 +8,12 @@ use crate::units::Millis;
 /// Steps, waits and signals of one run.
 pub const STEPS_MAX: u32 = 1000;
 pub const STEP_NAME_BYTES_MAX: usize = 255;
-pub const STEP_VALUE_BYTES_MAX: usize = 64 << 10;
+pub const STEP_VALUE_BYTES_MAX: usize = 1 << 20;
 /// `Step::bytes` of one run.
-pub const JOURNAL_BYTES_MAX: u64 = 8 << 20;
+pub const JOURNAL_BYTES_MAX: u64 = 32 << 20;
+/// The two limits below cluster version 6.
+pub const STEP_VALUE_V5_BYTES_MAX: usize = 64 << 10;
+pub const JOURNAL_V5_BYTES_MAX: u64 = 8 << 20;
 /// The same for all unfinished runs of a project. Finished ones count towards its task history.
 pub const JOURNALS_BYTES_MAX: u64 = 4 << 30;
 /// A page of a journal ends with the step that reaches this size.

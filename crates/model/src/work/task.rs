@@ -122,6 +122,9 @@ pub struct TaskResult {
     /// The task to submit if this one completes, with a payload of up to `SUCCESSOR_BYTES_MAX`. It
     /// is set by the node that has authorized it, and is never stored. Needs cluster version 5.
     pub successor: Option<Box<NewTask>>,
+    /// How each task of a batch has ended, in the order of the event, in place of `body`. It is set
+    /// by the node that proposes the report. Needs cluster version 6.
+    pub items: Vec<super::Ran>,
 }
 
 impl TaskResult {
@@ -195,6 +198,8 @@ pub enum LostReason {
     Killed,
     /// As `LossCause::Tunnel`.
     TunnelLost,
+    /// The call that it shared with other tasks crashed or timed out. From cluster version 6.
+    BatchFailed,
 }
 
 impl LostReason {
@@ -215,6 +220,10 @@ impl LostReason {
             ),
             LostReason::TunnelLost => Some(
                 "It failed after its worker had lost the tunnel to the project's egress address",
+            ),
+            LostReason::BatchFailed => Some(
+                "Its batch crashed, timed out or returned more than 4 MiB, so each of the batch's \
+                 tasks runs alone",
             ),
             LostReason::Returned => Some("The runner could not start the task"),
             LostReason::Evicted => {

@@ -15,7 +15,7 @@ pub const WORKER_AGE: Millis = Millis::from_secs(600);
 const PREFIX: &str = "worker/";
 const STARTING: [u8; 16] = [0xff; 16];
 
-/// A hash of a code package's name.
+/// A hash of a code package's name. A function that takes batches has a second one.
 pub type FunctionId = [u8; 16];
 
 /// What makes a runner a worker. A node derives it from the request's token.
@@ -25,8 +25,8 @@ pub struct WorkerOffer {
     pub project: u64,
     /// Changes with the worker's functions, and with its token.
     pub digest: [u8; 16],
-    /// Strictly ascending, at most `CODES_MAX`. Empty in a stored row, and in a join that keeps the
-    /// functions of `digest`.
+    /// Strictly ascending, for at most `CODES_MAX` functions. Empty in a stored row, and in a join
+    /// that keeps the functions of `digest`.
     pub functions: Vec<FunctionId>,
     /// Needs cluster version 5.
     pub version: Option<WorkerVersion>,

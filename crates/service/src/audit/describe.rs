@@ -342,6 +342,8 @@ fn code(change: Change, settings: &CodeSettings, upload: &Upload) -> Change {
         .with("cpus", settings.program.cpus)
         .with("disk_mib", settings.program.disk_mib)
         .with("shm_mib", settings.program.shm_mib)
+        .with("batch", settings.scheduling.batch)
+        .with("batch_wait_ms", settings.scheduling.batch_wait.map(|wait| wait.0))
         .with_list("devices", settings.program.devices.iter())
         .with_list("volumes", settings.program.volumes.iter().flat_map(|it| &it.mounts))
         .with_list("env", settings.program.env.iter().map(|(name, _)| name))

@@ -92,6 +92,10 @@ impl Service {
                 format!("{owner} is at its concurrency limit of {max}. {change}")
             }
             Obstacle::Paused => format!("{owner} is paused. {resume}"),
+            Obstacle::Batch { waiting, size, until } => format!(
+                "Its batch has {waiting} of {size} tasks, and starts when it is full or within {} s",
+                seconds(until)
+            ),
             Obstacle::Backoff { until } => {
                 format!("{owner} was paused by a task for {} s more. {resume}", seconds(until))
             }

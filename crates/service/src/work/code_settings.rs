@@ -65,6 +65,8 @@ const SETTINGS: &[Setting] = &[
     setting!("warm", program.warm, IronUpload::Keeps),
     setting!("warm_min", scheduling.warm_min, IronUpload::Keeps),
     setting!("instance_concurrency", program.instance_concurrency, IronUpload::Keeps),
+    setting!("batch", scheduling.batch, IronUpload::Keeps),
+    setting!("batch_wait_ms", scheduling.batch_wait, IronUpload::Keeps),
     setting!("lambda_compat", program.lambda_compat, IronUpload::Keeps),
     setting!("on_workers", program.on_workers, IronUpload::Replaces),
     setting!("pool", scheduling.defaults.pool, IronUpload::Keeps),
@@ -124,7 +126,8 @@ impl Keep {
         let leaves_workers = given.program.has_program() || ends_warm;
         for &Setting { name, is_set, copy, .. } in SETTINGS {
             let is_replaced = match name {
-                "handler" | "warm" | "warm_min" | "instance_concurrency" => ends_warm,
+                "handler" | "warm" | "warm_min" | "instance_concurrency" | "batch" => ends_warm,
+                "batch_wait_ms" => given.scheduling.batch.is_none(),
                 "on_workers" => leaves_workers,
                 "command" if becomes_handler => true,
                 "runtime" if becomes_handler => {
@@ -256,6 +259,8 @@ mod tests {
                 revision_policy: Some(RevisionPolicy::Latest),
                 on_abort: Some(CodeName::new("aborted")),
                 architecture: Some(Architecture::Aarch64),
+                batch: Some(5),
+                batch_wait: Some(Millis(6)),
                 defaults: TaskDefaults {
                     pool: Some(PoolName::new("gpu")),
                     timeout: Some(Millis(5)),
@@ -278,7 +283,8 @@ mod tests {
              retry_delay_max_ms \
              priority reuse allow on_success on_failure on_abort at_most_once \
              disconnect_grace_ms handler warm \
-             warm_min instance_concurrency lambda_compat on_workers pool timeout_ms memory_mib \
+             warm_min instance_concurrency batch batch_wait_ms lambda_compat on_workers pool \
+             timeout_ms memory_mib \
              cpus disk_mib shm_mib devices volumes \
              revision_policy architecture iron_flags env.A env.C secrets.S"
         );
@@ -332,6 +338,8 @@ mod tests {
                 disconnect_grace: Some(Millis(9)),
                 revision_policy: Some(RevisionPolicy::Latest),
                 on_abort: Some(CodeName::new("aborted")),
+                batch: Some(5),
+                batch_wait: Some(Millis(6)),
                 defaults,
                 ..given.clone().scheduling
             },

@@ -80,6 +80,15 @@ impl<'a> PoolSupply<'a> {
         missing_architecture(&self.all, self.pool, needs.architecture)
             .or_else(|| missing_mounts(&self.all, project, self.pool, &needs.mounts))
             .or_else(|| self.misfit(wanted))
+            .or_else(|| self.too_old_for_batches().filter(|_| needs.batches))
+    }
+
+    fn too_old_for_batches(&self) -> Option<String> {
+        let pool = self.pool;
+        let mut own = self.all.iter().filter(|it| !it.lost && it.pools.contains(pool)).peekable();
+        let are_old = own.peek().is_some()
+            && own.all(|runner| !Capabilities::runs_batches(runner.capabilities.as_ref()));
+        are_old.then(|| format!("The runners of pool {pool} are too old for batches. Upgrade them"))
     }
 
     /// Why even an idle runner would not take the task.

@@ -31,6 +31,8 @@ pub struct WorkerFunctions {
     pub digest: Vec<u8>,
     /// Empty to keep those that were sent with this digest.
     pub names: Vec<CodeName>,
+    /// Those of `names` that take batches.
+    pub batch_names: BTreeSet<CodeName>,
     /// `None` if the worker names none.
     pub version: Option<WorkerVersion>,
     /// It has not loaded any yet, and only needs a lease for its egress tunnel.
@@ -141,7 +143,9 @@ impl Worker {
             let denial = Denial::Permission { required, subject: None, is_task: false };
             return Err(ServiceError::Forbidden(denial));
         }
-        let ids: BTreeSet<_> = covered.iter().map(read_workers::function_id).collect();
+        let mut ids: BTreeSet<_> = covered.iter().map(read_workers::function_id).collect();
+        let batched = covered.iter().filter(|name| functions.batch_names.contains(name));
+        ids.extend(batched.map(read_workers::batch_function_id));
         let (project, version) = (self.project, functions.version);
         let worker = match functions.is_starting {
             true => WorkerOffer::starting(project),

@@ -9,6 +9,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
+const TEXT_BYTES_MAX: usize = 900;
 const TYPE_BYTES_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
 const TRACEBACK_BYTES_MAX: usize = 16 << 10;
@@ -39,6 +40,19 @@ pub(super) fn parse(body: &[u8]) -> Value {
     };
     let strict = serde_json::from_slice(body);
     strict.or_else(|_| serde_json::from_slice(body).map(lossy)).unwrap_or_default()
+}
+
+/// `Type: message` of a posted error. It is masked before it is cut.
+pub(super) fn text(body: &[u8], mask: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let error = parse(body);
+    let parts = ["errorType", "errorMessage"].into_iter().filter_map(|key| error[key].as_str());
+    let text = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+    let mut text = mask(if text.is_empty() { body } else { text.as_bytes() });
+    text.truncate(TEXT_BYTES_MAX);
+    match String::from_utf8_lossy(&text).trim() {
+        "" => "Unknown".to_owned(),
+        text => text.to_owned(),
+    }
 }
 
 /// `Answer::cause` for a posted error.

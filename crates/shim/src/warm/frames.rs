@@ -26,7 +26,7 @@ struct Supported {
 
 impl Instance {
     pub(super) fn open_stream(&mut self, exchange: Exchange) -> Step {
-        let stream = Stream::new(exchange.connection, self.settings.result_bytes_max);
+        let stream = Stream::new(exchange.connection, self.settings.answer_bytes_max());
         if self.peer.is_some() || self.is_ready || self.start_error.is_some() {
             stream.refuse(
                 "The worker accepts one connection from each copy of the command. Serve from one \

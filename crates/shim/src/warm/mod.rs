@@ -5,6 +5,7 @@
 //! next event, so its log has all that the handler did for it, and an instance that reports an
 //! answer is ready for another attempt.
 
+mod batch;
 mod error;
 mod frames;
 pub mod http;
@@ -18,7 +19,7 @@ pub(crate) mod server;
 mod shared;
 pub(crate) mod stream;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 use std::io;
 use std::net::TcpListener;
@@ -41,7 +42,6 @@ use stream::Stream;
 
 /// After a response, for the next request; after a failed start, for the process to exit.
 const LINGER: Duration = Duration::from_secs(2);
-const ERROR_BYTES_MAX: usize = 900;
 /// Notes on protocol errors in the log of one attempt.
 const NOTES_MAX: usize = 5;
 /// Between two checks for a memory leak, while attempts are shared.
@@ -107,6 +107,8 @@ pub(crate) struct Instance {
     programs: Option<Programs>,
     /// Of its newest attempt.
     leftovers: Option<Leftovers>,
+    /// The attempts that have got the event of a batch, until they answer.
+    batches: BTreeSet<String>,
 }
 
 impl Instance {
@@ -142,6 +144,7 @@ impl Instance {
             notes: 0,
             programs: None,
             leftovers: None,
+            batches: BTreeSet::new(),
         })
     }
 
@@ -241,6 +244,9 @@ impl Instance {
     fn send(&mut self, invocation: Invocation) {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let deadline_ms = now.as_millis() as u64 + invocation.assigned.timeout_ms;
+        if invocation.context.contains_key(batch::VARIABLE) {
+            self.batches.insert(invocation.assigned.id());
+        }
         if let Some(stream) = &mut self.stream {
             stream.send_event(invocation, deadline_ms, self.leftovers);
         } else if let Some(polling) = self.polling.pop_front() {
@@ -359,10 +365,16 @@ impl Instance {
         response
     }
 
-    fn read_answer(&self, id: String, request: &mut Request) -> (Answer, Response) {
+    fn read_answer(&mut self, id: String, request: &mut Request) -> (Answer, Response) {
         let (bytes, bytes_max) = (request.bytes, self.settings.result_bytes_max as u64);
+        let is_batch = self.batches.remove(&id);
         let (result, response) = match request.call {
             Call::Error { .. } => (Err(self.error_text(&request.body)), Response::accepted()),
+            _ if is_batch => {
+                let (body, bytes_max) = (&request.body, self.settings.answer_bytes_max());
+                let json = batch::masked((body, bytes), bytes_max, |it| self.output.masked(it));
+                (Ok(Body::Text(json)), Response::accepted())
+            }
             _ if bytes > bytes_max => {
                 let why = format!(
                     "the result has {bytes} bytes; the limit is {} KiB. Store it elsewhere, and \
@@ -390,17 +402,8 @@ impl Instance {
         }
     }
 
-    /// `Type: message` of a posted error. It is masked before it is cut.
     fn error_text(&self, body: &[u8]) -> String {
-        let error = error::parse(body);
-        let parts = ["errorType", "errorMessage"].into_iter().filter_map(|key| error[key].as_str());
-        let text = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-        let mut text = self.output.masked(if text.is_empty() { body } else { text.as_bytes() });
-        text.truncate(ERROR_BYTES_MAX);
-        match String::from_utf8_lossy(&text).trim() {
-            "" => "Unknown".to_owned(),
-            text => text.to_owned(),
-        }
+        error::text(body, |text| self.output.masked(text))
     }
 
     /// The deadline has passed while the handler had no event to work on.

@@ -26,6 +26,13 @@ pub struct Warm {
     pub is_command: bool,
 }
 
+impl Warm {
+    /// The largest answer that is kept, which is the response to a batch.
+    pub fn answer_bytes_max(&self) -> usize {
+        self.result_bytes_max * super::batch::RESULTS_PER_RESPONSE
+    }
+}
+
 /// What a command sent as its `hello`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Announcement {

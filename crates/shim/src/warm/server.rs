@@ -59,14 +59,15 @@ pub(super) fn serve(
     settings: &Warm,
     handle: impl Fn(Exchange) + Clone + Send + 'static,
 ) -> io::Result<()> {
-    let Warm { concurrency, result_bytes_max, is_command, .. } = *settings;
+    let Warm { concurrency, is_command, .. } = *settings;
+    let answer_bytes_max = settings.answer_bytes_max();
     let each = move |mut connection: TcpStream| {
         if let Some(peer) = peers.admit(&connection) {
             connection.set_nodelay(true)?;
             let (connection, mut first) = (Arc::new(connection), [0]);
             // The kinds of frames are in lower case, and the methods of HTTP in upper case.
             if connection.peek(&mut first)? == 0 || !(is_command || first[0].is_ascii_lowercase()) {
-                return converse(&connection, peer, result_bytes_max, &handle);
+                return converse(&connection, peer, answer_bytes_max, &handle);
             }
             // The guard reads a stream itself.
             let request = Request { call: Call::Stream, body: Vec::new(), bytes: 0, closes: true };

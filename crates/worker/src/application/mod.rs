@@ -145,6 +145,8 @@ pub struct Registration {
     pub configured: Configured,
     /// The values of `instance_concurrency` that the functions have.
     pub concurrencies: BTreeSet<Option<u64>>,
+    /// The names of the functions that have `batch`.
+    pub batch_functions: Vec<String>,
     pub version: WorkerVersion,
     app: App,
     digest: String,
@@ -260,6 +262,8 @@ impl Found {
         app.resources.values().for_each(|resource| add_pools(&resource.node, &mut pools));
         let pools = configured.pools.clone().unwrap_or(pools);
         let codes = app.resources.iter().filter(|(id, _)| id.kind == Kind::Code);
+        let batched = codes.clone().filter(|(_, it)| it.node.has("batch"));
+        let batch_functions = batched.map(|(id, _)| id.name.clone()).collect();
         let concurrencies =
             codes.map(|(_, it)| it.node.count("instance_concurrency").map(u64::from)).collect();
         let git_commit = git_commit(&self.dir).unwrap_or_default();
@@ -283,6 +287,7 @@ impl Found {
             pools,
             configured,
             concurrencies,
+            batch_functions,
             version,
             app,
             digest,

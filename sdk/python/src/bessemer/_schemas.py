@@ -166,6 +166,8 @@ class Task(TypedDict):
         "crashed", "killed"
     ]]
     earlier_tries: NotRequired[list[TaskTry]]
+    batch_size: NotRequired[int]
+    batch_first_task: NotRequired[str]
 
 
 class CancelTaskResponse(TypedDict):

@@ -81,6 +81,12 @@ class Settings(TypedDict, total=False):
     instance_concurrency: int
     """Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
     Default: 1, or a worker's --threads."""
+    batch: int
+    """Tasks with the same key that one call gets as a list. From 1 to 1,000. The function
+    returns one result for each. Default: one call for each task."""
+    batch_wait: Duration
+    """How long the oldest task waits for its batch to fill. Seconds, a timedelta, or text such
+    as "30s". Default: 1 second."""
     secrets: list[str]
     """Secrets that tasks get as environment variables. Give their names. They add to the
     manifest's."""
@@ -128,6 +134,8 @@ SETTING_KINDS: dict[str, str | list[str]] = {
     "keep_successes": "duration",
     "keep_failures": "duration",
     "instance_concurrency": "count",
+    "batch": "count",
+    "batch_wait": "duration",
     "secrets": "list",
     "allow": "list",
     "on_abort": "text",

@@ -5,6 +5,7 @@
 //! would cause. `history` extracts events from the log, and `check` checks them.
 
 pub mod architectures;
+mod batches;
 pub mod check;
 mod clients;
 pub mod deploys;
@@ -165,6 +166,7 @@ impl Client {
         let deploys = join(deploys, self.fork().revise(until));
         let functions = join(functions, self.fork().toggle_rules(until));
         let functions = join(functions, self.fork().request_resources(until));
+        let functions = join(functions, self.fork().use_batches(until));
         let restrictions = join(self.fork().restrict(until), self.fork().use_policies(until));
         let references = join(self.fork().use_references(until), self.fork().use_steps(until));
         let finished = async {
@@ -258,6 +260,7 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
         deploys::check(log, rows, &mut findings)?;
         shared::check(&history, &shared::deaths(&history, rows)?, &mut findings);
         resources::check(&history, &mut findings);
+        batches::check(&history, rows, &mut findings)?;
         journals::check(&history, &mut findings);
         restriction::check(log, &mut findings);
         policies::check(log, rows, group, &mut findings)?;

@@ -114,6 +114,9 @@ impl Client {
     async fn attempt(mut self, runner: RunnerId, held: HeldTask, body: Vec<u8>) {
         let HeldTask { task, attempt, incarnation, .. } = held;
         let payload: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if payload["batched"] == true {
+            return self.call_batch(runner, held).await;
+        }
         if let Some(command) = spawned(&payload) {
             let command = Command::Work(WorkCommand::TaskGroup(Box::new(command)));
             self.send(command, Some(AttemptId { task, number: attempt })).await;

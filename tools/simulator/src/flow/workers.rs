@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bessemer_engine::read_workers::{self, function_id};
+use bessemer_engine::read_workers::{self, batch_function_id, function_id};
 use bessemer_history::event::Applied;
 use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::{VersionId, WorkerVersion};
@@ -29,8 +29,9 @@ pub(super) fn offer(runner: &RunnerId, boot: u64) -> Option<Box<WorkerOffer>> {
     let (project, _) = runner.as_worker()?;
     let has_all = *runner == runner_id(0, Some(project));
     let own = if has_all { &FUNCTIONS[..] } else { &FUNCTIONS[boot as usize % 2..][..1] };
-    let names = own.iter().chain(&[KEYED, QUEUED]);
-    let ids: BTreeSet<_> = names.map(|name| function_id(&CodeName::new(*name))).collect();
+    let names = own.iter().chain(&[KEYED, QUEUED, super::batches::CODE]);
+    let mut ids: BTreeSet<_> = names.map(|name| function_id(&CodeName::new(*name))).collect();
+    ids.insert(batch_function_id(&CodeName::new(super::batches::CODE)));
     let digest = u128::from(boot).to_be_bytes();
     let name = if has_all { "stable" } else { PAUSED_VERSIONS[boot as usize / 2 % 2] };
     let version = Some(WorkerVersion { id: version_id(name), git_commit: "".into() });

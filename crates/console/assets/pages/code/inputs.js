@@ -46,6 +46,8 @@
  * @property {number} [shm_mib]
  * @property {Array<string>} [devices]
  * @property {Array<string>} [volumes]
+ * @property {number} [batch]
+ * @property {number} [batch_wait_ms]
  * @property {string} [git_commit]
  */
 
@@ -76,6 +78,8 @@ export const SETTING_INPUTS = {
   concurrency_max: { label: "Concurrency", type: "number", min: 1, placeholder: "Unlimited" },
   warm_min: { label: "Instances kept ready per runner", type: "number", min: 0, max: 100, placeholder: "0" },
   instance_concurrency: { label: "Tasks per instance", type: "number", min: 1, max: 1000, placeholder: "1, or a worker's threads" },
+  batch: { label: "Tasks per batch", type: "number", min: 1, max: 1000, placeholder: "No batches" },
+  batch_wait_ms: { label: "Wait for a full batch", type: "duration", placeholder: "1s" },
   lambda_compat: { label: "Private /tmp and Lambda's rules", type: "checkbox" },
   reuse: { label: "Reuse a container for consecutive tasks", type: "checkbox" },
   on_abort: { label: "On abort", type: "text", placeholder: "No function" },

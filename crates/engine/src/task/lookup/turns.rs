@@ -23,6 +23,8 @@ pub(super) struct Turns<'a> {
     pub link: Option<&'a Link>,
     pub priority: Priority,
     pub pool: &'a PoolName,
+    /// The most tasks of one key that are wanted.
+    pub per_key: usize,
     /// Reads a task; `None` if no runner may take it.
     pub load: &'a dyn Fn(TaskId) -> Result<Option<WaitingTask>, Fault>,
 }
@@ -107,7 +109,7 @@ impl Turns<'_> {
         {
             starts = starts.min(shared.permits.starts_min(&link.limits));
         }
-        let left = starts.min(count as u64) as usize;
+        let left = starts.min(count.min(self.per_key) as u64) as usize;
         Ok(Cursor { turn, prefix, ids: [first].into(), last: first, left })
     }
 

@@ -70,7 +70,10 @@ impl Diagnosis<'_> {
     }
 
     fn code_limits(&mut self, code: &CodeView, worker: &QueueWorker) -> Result<(), ServiceError> {
-        let tasks = self.found.available.div_ceil(worker.batch.map_or(1, u64::from));
+        let tasks = self
+            .found
+            .available
+            .div_ceil(worker.batch_size(&code.settings.scheduling).map_or(1, u64::from));
         let starts = read_blocked::starts_allowed(self.view, code.id)?;
         let concurrency =
             code.settings.scheduling.concurrency_max.filter(|max| code.running >= (*max).into());
