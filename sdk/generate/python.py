@@ -26,7 +26,7 @@ from . import _schemas as schemas
 from ._request import Request, segment
 '''
 SCALARS = {"string": "str", "integer": "int", "number": "float", "boolean": "bool"}
-POSTED_READS = {"ReadReferences"}
+POSTED_READS = {"CreateStreamUrl", "ReadReferences"}
 # Writes that need no idempotency key, because repeating one is harmless.
 REPEATABLE = {"Redrive", "ReportOutbox", "SendOutboxRows"}
 

@@ -49,6 +49,7 @@ use crate::tables::runner::{RunnerRow, decode_functions, encode_functions};
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::secret::{SecretRow, decode_key, encode_key};
 use crate::tables::stats::{CodeStatsRow, Sample, decode_usage, encode_usage};
+use crate::tables::stream::{self, Chunk, StreamRow};
 use crate::tables::subscription::SubscriptionRow;
 use crate::tables::task::TaskRow;
 use crate::tables::task_group::{GroupRow, GroupUsage, MemberRow, Occurrences};
@@ -61,7 +62,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 66;
+const ROW_KINDS: u8 = 69;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -206,6 +207,9 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         63 => same(bytes, LimitRow::decode, LimitRow::encode),
         64 => same(bytes, SharedKeyRow::decode, SharedKeyRow::encode),
         65 => same(bytes, limit::decode_settings, limit::encode_settings),
+        66 => same(bytes, StreamRow::decode, StreamRow::encode),
+        67 => same(bytes, Chunk::decode, Chunk::encode),
+        68 => same(bytes, stream::decode_steps, |names| stream::encode_steps(names)),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

@@ -39,6 +39,7 @@ mod security;
 mod state;
 mod stats;
 mod step;
+mod stream;
 mod tables;
 mod task;
 mod task_group;

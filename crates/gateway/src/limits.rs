@@ -118,7 +118,7 @@ impl Default for HttpOptions {
 impl HttpOptions {
     /// The size limit on `/v1` and gRPC of the operation with this gRPC path.
     pub(crate) fn native_bytes_max(&self, rpc: &str) -> usize {
-        const LARGE: [&str; 8] = [
+        const LARGE: [&str; 11] = [
             v1::SubmitTasksRequest::SPEC.rpc,
             v1::SendOutboxRowsRequest::SPEC.rpc,
             v1::InvokeCodeRequest::SPEC.rpc,
@@ -127,6 +127,9 @@ impl HttpOptions {
             v1::PutReferenceRequest::SPEC.rpc,
             v1::AddReferencePartRequest::SPEC.rpc,
             v1::ReadReferencesRequest::SPEC.rpc,
+            v1::AppendStreamRequest::SPEC.rpc,
+            v1::SaveStepRequest::SPEC.rpc,
+            v1::SignalTaskRequest::SPEC.rpc,
         ];
         if !LARGE.contains(&rpc) {
             return self.request_bytes_max;

@@ -28,6 +28,7 @@ use tower_service::Service as _;
 use crate::client_address::ClientAddress;
 use crate::console::{self, Console, OverTls};
 use crate::drain::{Accepting, Stage};
+use crate::handlers::task_streams::URL_PREFIX;
 use crate::limits::{BodyReader, HttpOptions};
 use crate::linger::RequestBody;
 use crate::metrics::DoorMetrics;
@@ -88,6 +89,10 @@ impl Doors {
             // Boxed, so that other requests do not carry its state.
             return Box::pin(self.routed.serve(request)).await;
         }
+        if path.starts_with(URL_PREFIX) {
+            let served = native::stream_urls::serve(&self.pipeline, request.into_parts().0);
+            return Box::pin(served).await;
+        }
         if sqs::serves(&request) {
             return Box::pin(self.sqs.serve(request)).await;
         }
@@ -106,7 +111,7 @@ impl Doors {
     }
 }
 
-/// Serves `/3`, `/2`, `/v1`, `/r`, `/ui`, `/version` and SQS by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
+/// Serves `/3`, `/2`, `/v1`, `/r`, `/streams`, `/ui`, `/version` and SQS by HTTP/1.1, gRPC by HTTP/2 to who begins with its preface,
 /// and `/livez` and `/readyz` by both, on `listener` until `shutdown` completes.
 ///
 /// Then it accepts no more, and ends long polls and streams. Requests in flight get `drain_timeout`

@@ -367,6 +367,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::StepInvalid { .. }
+        | Rejection::StreamInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }

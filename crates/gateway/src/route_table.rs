@@ -11,6 +11,7 @@ use bessemer_service::Service;
 use http::Method;
 
 use crate::call::{Door, Handler, Handler0};
+use crate::handlers::task_streams::URL_PREFIX;
 use crate::limits::BodyReader;
 use crate::metrics::DoorMetrics;
 use crate::pipeline::Pipeline;
@@ -56,7 +57,7 @@ impl RouteTable {
     }
 }
 
-/// Method and path template of every route of `/v1`, `/3`, `/2`, `/r` and `/ui`; and with the method `GRPC`,
+/// Method and path template of every route of `/v1`, `/3`, `/2`, `/r`, `/streams` and `/ui`; and with the method `GRPC`,
 /// the gRPC methods that are not operations. The method `ANY` stands for all HTTP methods.
 pub fn routes(service: Arc<Service>) -> Vec<(&'static str, String)> {
     let metrics = DoorMetrics::register(&mut Default::default());
@@ -64,6 +65,7 @@ pub fn routes(service: Arc<Service>) -> Vec<(&'static str, String)> {
     let tables = [native::table, ironmq::table, ironworker::table];
     let http = tables.into_iter().flat_map(|table| table(pipeline.clone()).0.listed);
     let http = http.chain([(ANY, format!("{}{{project}}/{{path}}", routed::PREFIX))]);
+    let http = http.chain([("GET", format!("{URL_PREFIX}{{grant}}"))]);
     let http = http.chain(console::ROUTES.map(|(method, path)| (method, path.to_owned())));
     http.chain(grpc::OPEN.map(|(path, _)| ("GRPC", path.to_owned()))).collect()
 }

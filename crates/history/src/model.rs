@@ -177,9 +177,10 @@ impl Model {
         let is_work = matches!(command, Command::Work(_));
         // The fence has passed, so this rejection is wrong: any other result reports that.
         let is_fenced = matches!(told, Err(Rejection::AttemptEnded { .. }));
-        // A step names its attempt itself, and the simulator's journal checker judges that.
-        let is_step = matches!(command, Command::Work(bessemer_model::WorkCommand::Step(_)));
-        if is_fenced && is_work && !is_step {
+        // A step or an append names its attempt itself, and the simulator's checkers judge that.
+        use bessemer_model::WorkCommand::{AppendStream, Step};
+        let names_attempt = matches!(command, Command::Work(Step(_) | AppendStream(_)));
+        if is_fenced && is_work && !names_attempt {
             return Ok(Outcome::Done);
         }
         if matches!(told, Err(refusal) if is_work || is_range_refusal(refusal)) {

@@ -25,6 +25,8 @@ pub enum Effect {
     RunnerChanged { runner: RunnerId, task: TaskId },
     /// Something is new about the task: who waits for it may look.
     TaskChanged { task: TaskId },
+    /// The stream of the job, which its first try names, or that of a child has news.
+    StreamChanged { job: TaskId },
     /// The task group is complete, failed or cancelled.
     TaskGroupEnded { group: TaskGroupId },
     /// The reference has another version. `project` is the number of its project.

@@ -101,6 +101,10 @@ pub enum Rejection {
     StepInvalid {
         why: Box<str>,
     },
+    /// An append to a stream, or a request for its URL, breaks a limit. Repeating it cannot help.
+    StreamInvalid {
+        why: Box<str>,
+    },
     /// The attempt has begun a wait.
     TaskSuspending {
         task: TaskId,
@@ -327,6 +331,7 @@ impl Rejection {
             Rejection::TaskMissing { .. } => "TaskMissing",
             Rejection::TaskEnded { .. } => "TaskEnded",
             Rejection::StepInvalid { .. } => "StepInvalid",
+            Rejection::StreamInvalid { .. } => "StreamInvalid",
             Rejection::TaskSuspending { .. } => "TaskSuspending",
             Rejection::WaitTimedOut { .. } => "WaitTimedOut",
             Rejection::RunBusy { .. } => "RunBusy",
@@ -425,7 +430,7 @@ impl fmt::Display for Rejection {
             Rejection::TaskMissing { task: TaskId(0) } => write!(f, "Task not found"),
             Rejection::TaskMissing { task } => write!(f, "Task {task} not found"),
             Rejection::TaskEnded { task } => write!(f, "Task {task} has ended"),
-            Rejection::StepInvalid { why } => f.write_str(why),
+            Rejection::StepInvalid { why } | Rejection::StreamInvalid { why } => f.write_str(why),
             Rejection::TaskSuspending { task } => {
                 write!(f, "Task {task} has begun a wait. End this attempt; the task resumes later")
             }

@@ -207,6 +207,8 @@ mutants! {
         "The cluster gives up an attempt with the lease, although it has a default grace." "";
     StepForgotten "step-forgotten" "engine/task/life.rs"
         "An automatic retry gets an empty journal, and runs saved steps again." "";
+    StreamItemRepeated "stream-item-repeated" "engine/stream/append.rs"
+        "An append that overlaps an earlier one stores its items again." "";
     WaitEndsTwice "wait-ends-twice" "engine/step/mod.rs"
         "A signal overwrites the outcome of a wait." "";
     SlotsNotCounted "slots-not-counted" "engine/tables/runner.rs, duties/placer.rs"

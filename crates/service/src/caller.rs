@@ -171,7 +171,7 @@ pub enum Denial {
     SignInRefused(Box<str>),
     OtherProject,
     AdminRequired,
-    /// Only a task's current attempt writes its journal.
+    /// Only a task's current attempt writes its journal and its stream.
     AttemptRequired,
     RunnerRequired,
     /// A runner's token was used for another API.
@@ -256,8 +256,9 @@ impl fmt::Display for Denial {
                 f.write_str("This operation requires the admin token or an operator token")
             }
             Denial::AttemptRequired => f.write_str(
-                "Only a task's own token may save its steps or start its waits. Use the token that \
-                 the attempt was given, and do not set BESSEMER_TOKEN for the function",
+                "Only a task's own token may save its steps, start its waits or emit items. Use \
+                 the token that the attempt was given, and do not set BESSEMER_TOKEN for the \
+                 function",
             ),
             Denial::RunnerRequired => f.write_str(
                 "This operation requires a runner token, or for a worker a project token with the \

@@ -139,6 +139,9 @@ impl Service {
             WorkCommand::CancelTask { task } | WorkCommand::SetProgress { task, .. } => {
                 (&[Manage], Subject::Task(*task))
             }
+            WorkCommand::AppendStream(append) => {
+                return caller.attempt_of(append.task).and_then(|_| caller.is_in(project));
+            }
             WorkCommand::Step(step) => match step.action {
                 StepAction::Signal { .. } => (&[Signal], Subject::Task(step.task)),
                 StepAction::Save { .. } | StepAction::Wait { .. } => {

@@ -5,6 +5,7 @@ use bessemer_duties::TaskToken;
 use bessemer_engine::read_scan::Cursor;
 use bessemer_model::limits::DELAY_MAX;
 use bessemer_model::route::SignatureScheme;
+use bessemer_model::work::stream::StreamCursor;
 use bessemer_model::work::{RetryHint, Timetable};
 use bessemer_model::{Millis, ProjectId};
 use bessemer_seam::retry_hint;
@@ -15,6 +16,7 @@ use crate::push::url::{self, Target};
 use crate::routes::redact::masked;
 use crate::routes::signature::{Signed, verify};
 use crate::subscribers::MASK;
+use crate::work::StreamGrant;
 
 /// Input: text that may be a token. What is read is shown as the very same text.
 pub fn token(bytes: &[u8]) -> Option<u8> {
@@ -54,11 +56,20 @@ pub fn redaction(bytes: &[u8]) -> Option<u8> {
 }
 
 /// Input: text. Returns 0 for a scan cursor, 1 for the URL of a remote subscriber, 2 for a time,
-/// 3 for a cron expression, 4 for a retry delay and 5 for a task token.
+/// 3 for a cron expression, 4 for a retry delay, 5 for a task token, 6 for a stream's cursor and
+/// 7 for the grant in its URL.
 pub fn text_field(bytes: &[u8]) -> Option<u8> {
     let text = std::str::from_utf8(bytes).ok()?;
-    let read =
-        [cursor(text), subscriber(text), time(text), cron(text), delay(text), task_token(text)];
+    let read = [
+        cursor(text),
+        subscriber(text),
+        time(text),
+        cron(text),
+        delay(text),
+        task_token(text),
+        stream_cursor(text),
+        stream_grant(text),
+    ];
     (0..).zip(read).find_map(|(kind, read)| read.map(|()| kind))
 }
 
@@ -108,6 +119,19 @@ fn task_token(text: &str) -> Option<()> {
     Some(())
 }
 
+fn stream_cursor(text: &str) -> Option<()> {
+    let cursor: StreamCursor = text.parse().ok()?;
+    assert_eq!(cursor.to_string().parse(), Ok(cursor));
+    Some(())
+}
+
+/// No two texts claim the same with the same MAC.
+fn stream_grant(text: &str) -> Option<()> {
+    let (grant, mac) = StreamGrant::parse(text)?;
+    assert_eq!(grant.text(&mac), text, "a grant has one form");
+    Some(())
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_corpus::{Heap, check};
@@ -122,7 +146,7 @@ mod tests {
 
     #[test]
     fn text_fields_keep_their_meaning_and_bounds() {
-        check("text_field", 0..=5, 1000, super::text_field);
+        check("text_field", 0..=7, 1000, super::text_field);
     }
 
     #[test]

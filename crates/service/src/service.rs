@@ -309,6 +309,7 @@ impl Service {
                 }
                 Effect::TokenRevoked { token, .. } => tokens.forget(token),
                 Effect::TaskChanged { task } => self.watched.changed(*task),
+                Effect::StreamChanged { job } => self.watched.changed(Subject::Stream(*job)),
                 Effect::TaskGroupEnded { group } => self.watched.changed(*group),
                 Effect::ReferenceChanged { project, name } => {
                     self.watched.changed(Subject::reference(*project, name));
@@ -371,6 +372,7 @@ fn concerns_us(effect: &Effect) -> bool {
             | Effect::QueueDeleted { .. }
             | Effect::TokenRevoked { .. }
             | Effect::TaskChanged { .. }
+            | Effect::StreamChanged { .. }
             | Effect::TaskGroupEnded { .. }
             | Effect::ReferenceChanged { .. }
     )

@@ -80,7 +80,7 @@ pub mod operation_options {
         Reference = 13,
         /// Send a signal to a task. Needs the member role, or the permission `signal`.
         Signal = 14,
-        /// Save a step, start a wait or back off. Needs the token of the task's current attempt.
+        /// Save a step, start a wait, emit or back off. Needs the token of the task's current attempt.
         Checkpoint = 15,
         /// Delete finished tasks. Needs the owner role, or the permission `erase`.
         Erase = 16,
@@ -13796,6 +13796,178 @@ impl TaskGroupMemberState {
             "TASK_GROUP_MEMBER_STATE_COMPLETE" => Some(Self::Complete),
             "TASK_GROUP_MEMBER_STATE_FAILED" => Some(Self::Failed),
             "TASK_GROUP_MEMBER_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamEvent {
+    /// Send it as `after` to continue behind this event, at any node.
+    #[prost(string, tag = "1")]
+    pub cursor: ::prost::alloc::string::String,
+    #[prost(enumeration = "StreamEventKind", tag = "2")]
+    pub kind: i32,
+    /// Id of the first try of the job that the event belongs to.
+    #[prost(string, tag = "3")]
+    pub task: ::prost::alloc::string::String,
+    /// Name of that job's code package.
+    #[prost(string, tag = "4")]
+    pub code: ::prost::alloc::string::String,
+    /// It belongs to a job that the requested one has started.
+    #[prost(bool, tag = "5")]
+    pub child: bool,
+    /// When it was stored, or when the job ended.
+    #[prost(uint64, tag = "6")]
+    pub at_ms: u64,
+    /// For `item`: the value as JSON text. Secrets are not masked.
+    #[prost(string, optional, tag = "7")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
+    /// For `item`: the step in which it was emitted, if any.
+    #[prost(string, tag = "8")]
+    pub step: ::prost::alloc::string::String,
+    /// For `progress`: 0 to 100.
+    #[prost(uint32, optional, tag = "9")]
+    pub percent: ::core::option::Option<u32>,
+    /// For `progress`: its message.
+    #[prost(string, optional, tag = "10")]
+    pub message: ::core::option::Option<::prost::alloc::string::String>,
+    /// For `restart`: the saved steps whose items stay valid.
+    #[prost(string, repeated, tag = "11")]
+    pub keep_steps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For `gap`: how many items the task could not send. Absent if the stream is full, so that all
+    /// further items of the attempt are missing.
+    #[prost(uint64, optional, tag = "12")]
+    pub count: ::core::option::Option<u64>,
+    /// For `end`: the final state.
+    #[prost(enumeration = "TaskState", tag = "13")]
+    pub state: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamItem {
+    /// JSON text, up to 64 KiB.
+    #[prost(string, tag = "1")]
+    pub value: ::prost::alloc::string::String,
+    /// Name of the step that emits it, as in SaveStep. Empty outside of a step.
+    #[prost(string, tag = "2")]
+    pub step: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendStreamRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// How many items this attempt has emitted before the first of `items`. Items that are already
+    /// stored are skipped. A higher offset than the next one records a gap, even without items.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// Up to 1,000 items, whose values and step names have up to 1 MiB in all.
+    #[prost(message, repeated, tag = "4")]
+    pub items: ::prost::alloc::vec::Vec<StreamItem>,
+    /// Not needed, because `offset` identifies the request.
+    #[prost(string, tag = "5")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendStreamResponse {
+    /// The stream stores no further items of this attempt, because it is full or a newer try writes
+    /// it. The task can stop sending, and should continue its work.
+    #[prost(bool, tag = "1")]
+    pub closed: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadStreamRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Id of any try of the job.
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// The `cursor` of an event, or the `next` of a response. Default: start at the first event.
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    /// Includes the events of the jobs that this job has started with its own token, as far as the
+    /// caller may read them. Their own children are not included.
+    #[prost(bool, tag = "4")]
+    pub children: bool,
+    /// How long to wait for an event, up to 30,000. Default 0.
+    #[prost(uint64, tag = "5")]
+    pub wait_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadStreamResponse {
+    /// Oldest first. A response is cut after about 1,000 events or 1 MiB. It may be empty.
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<StreamEvent>,
+    /// Send it as `after` in the next request.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+    /// The requested job's `end` is the last of `events`, or was at `after`. Only a manual retry
+    /// continues the stream.
+    #[prost(bool, tag = "3")]
+    pub ended: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateStreamUrlRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Id of any try of the job.
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    /// As in ReadStream.
+    #[prost(bool, tag = "3")]
+    pub children: bool,
+    /// How long the URL is valid, from 1,000 to 24 hours. Default: 15 minutes.
+    #[prost(uint64, optional, tag = "4")]
+    pub ttl_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamUrl {
+    /// Starts with `/streams/`. Append it to the address at which browsers reach the cluster, and treat
+    /// it as a secret. It accepts the query parameter `after`.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub expires_at_ms: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StreamEventKind {
+    Unspecified = 0,
+    /// A value that the job has emitted.
+    Item = 1,
+    /// A call of SetProgress. After a job's first 1,000, each one replaces the previous one.
+    Progress = 2,
+    /// A new attempt replaces the job's earlier items. Discard those whose step is not in `keep_steps`.
+    Restart = 3,
+    /// Items are missing here.
+    Gap = 4,
+    /// The job has ended, and has no automatic retry left.
+    End = 5,
+}
+impl StreamEventKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STREAM_EVENT_KIND_UNSPECIFIED",
+            Self::Item => "STREAM_EVENT_KIND_ITEM",
+            Self::Progress => "STREAM_EVENT_KIND_PROGRESS",
+            Self::Restart => "STREAM_EVENT_KIND_RESTART",
+            Self::Gap => "STREAM_EVENT_KIND_GAP",
+            Self::End => "STREAM_EVENT_KIND_END",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STREAM_EVENT_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "STREAM_EVENT_KIND_ITEM" => Some(Self::Item),
+            "STREAM_EVENT_KIND_PROGRESS" => Some(Self::Progress),
+            "STREAM_EVENT_KIND_RESTART" => Some(Self::Restart),
+            "STREAM_EVENT_KIND_GAP" => Some(Self::Gap),
+            "STREAM_EVENT_KIND_END" => Some(Self::End),
             _ => None,
         }
     }

@@ -1769,6 +1769,31 @@ impl Operation for DeleteTaskGroupRequest {
 impl Unary for DeleteTaskGroupRequest {}
 impl Routed for DeleteTaskGroupRequest {}
 
+impl Operation for AppendStreamRequest {
+    type Response = AppendStreamResponse;
+    const SPEC: Spec = Spec { name: "append_stream", rpc: "/bessemer.v1.TaskStreamService/AppendStream", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/stream", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 6, any_version: false, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for AppendStreamRequest {}
+impl Routed for AppendStreamRequest {}
+
+impl Operation for ReadStreamRequest {
+    type Response = ReadStreamResponse;
+    const SPEC: Spec = Spec { name: "read_stream", rpc: "/bessemer.v1.TaskStreamService/ReadStream", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/stream", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+}
+impl Unary for ReadStreamRequest {}
+impl Routed for ReadStreamRequest {}
+
+impl Operation for CreateStreamUrlRequest {
+    type Response = StreamUrl;
+    const SPEC: Spec = Spec { name: "create_stream_url", rpc: "/bessemer.v1.TaskStreamService/CreateStreamUrl", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/stream/urls", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
+}
+impl Unary for CreateStreamUrlRequest {}
+impl Routed for CreateStreamUrlRequest {}
+
 impl Operation for TunnelFrame {
     type Response = TunnelFrame;
     const SPEC: Spec = Spec { name: "runner_tunnel", rpc: "/bessemer.v1.TunnelService/Tunnel", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: true, streams_responses: true };
@@ -1893,6 +1918,16 @@ object!(crate::v1::AlertRules, self:
 );
 object!(crate::v1::Alerts, self:
     0 Field::new("alerts"), &self.alerts, &mut self.alerts;
+);
+object!(crate::v1::AppendStreamRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field::new("offset"), &self.offset, &mut self.offset;
+    3 Field { items_max: 1000, ..Field::new("items") }, &self.items, &mut self.items;
+    4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::AppendStreamResponse, self:
+    0 Field::new("closed"), &self.closed, &mut self.closed;
 );
 object!(crate::v1::Application, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -2309,6 +2344,12 @@ object!(crate::v1::CreateSchedulesRequest, self:
 );
 object!(crate::v1::CreateSchedulesResponse, self:
     0 Field::new("ids"), &self.ids, &mut self.ids;
+);
+object!(crate::v1::CreateStreamUrlRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field::new("children"), &self.children, &mut self.children;
+    3 Field::new("ttl_ms"), &self.ttl_ms, &mut self.ttl_ms;
 );
 object!(crate::v1::CreateTaskGroupRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4031,6 +4072,18 @@ object!(crate::v1::ReadReferencesRequest, self:
 object!(crate::v1::ReadReferencesResponse, self:
     0 Field::new("references"), &self.references, &mut self.references;
 );
+object!(crate::v1::ReadStreamRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
+    2 Field { place: Place::Query, ..Field::new("after") }, &self.after, &mut self.after;
+    3 Field { place: Place::Query, ..Field::new("children") }, &self.children, &mut self.children;
+    4 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
+);
+object!(crate::v1::ReadStreamResponse, self:
+    0 Field::new("events"), &self.events, &mut self.events;
+    1 Field::new("next"), &self.next, &mut self.next;
+    2 Field::new("ended"), &self.ended, &mut self.ended;
+);
 object!(crate::v1::RedriveRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("queue") }, &self.queue, &mut self.queue;
@@ -4574,6 +4627,29 @@ object!(crate::v1::Step, self:
     7 Field::new("ended_at_ms"), &self.ended_at_ms, &mut self.ended_at_ms;
     8 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
 );
+object!(crate::v1::StreamEvent, self:
+    0 Field::new("cursor"), &self.cursor, &mut self.cursor;
+    1 Field { words: StreamEventKind::WORDS, ..Field::new("kind") }, &self.kind, &mut self.kind;
+    2 Field::new("task"), &self.task, &mut self.task;
+    3 Field::new("code"), &self.code, &mut self.code;
+    4 Field { omit_empty: true, ..Field::new("child") }, &self.child, &mut self.child;
+    5 Field::new("at_ms"), &self.at_ms, &mut self.at_ms;
+    6 Field::new("value"), &self.value, &mut self.value;
+    7 Field { omit_empty: true, ..Field::new("step") }, &self.step, &mut self.step;
+    8 Field::new("percent"), &self.percent, &mut self.percent;
+    9 Field::new("message"), &self.message, &mut self.message;
+    10 Field { omit_empty: true, ..Field::new("keep_steps") }, &self.keep_steps, &mut self.keep_steps;
+    11 Field::new("count"), &self.count, &mut self.count;
+    12 Field { words: TaskState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+);
+object!(crate::v1::StreamItem, self:
+    0 Field { required: true, ..Field::new("value") }, &self.value, &mut self.value;
+    1 Field::new("step"), &self.step, &mut self.step;
+);
+object!(crate::v1::StreamUrl, self:
+    0 Field::new("path"), &self.path, &mut self.path;
+    1 Field::new("expires_at_ms"), &self.expires_at_ms, &mut self.expires_at_ms;
+);
 object!(crate::v1::SubmitTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
@@ -5010,6 +5086,7 @@ impl Word for ScheduleState { const WORDS: &[&str] = &["active", "ended", "cance
 impl Word for StatsRange { const WORDS: &[&str] = &["hour", "day"]; }
 impl Word for StepKind { const WORDS: &[&str] = &["step", "sleep", "signal", "tasks"]; }
 impl Word for StepState { const WORDS: &[&str] = &["open", "done", "timed_out"]; }
+impl Word for StreamEventKind { const WORDS: &[&str] = &["item", "progress", "restart", "gap", "end"]; }
 impl Word for TaskGroupMemberState { const WORDS: &[&str] = &["pending", "complete", "failed", "cancelled"]; }
 impl Word for TaskGroupState { const WORDS: &[&str] = &["open", "sealed", "complete", "failed", "cancelled"]; }
 impl Word for TaskPart { const WORDS: &[&str] = &["delay", "limit", "slot", "code", "create", "release", "run", "report", "lost", "cold_start", "suspended"]; }
@@ -5228,6 +5305,9 @@ pub const SPECS: &[Spec] = &[
     CancelTaskGroupRequest::SPEC,
     RetryTaskGroupRequest::SPEC,
     DeleteTaskGroupRequest::SPEC,
+    AppendStreamRequest::SPEC,
+    ReadStreamRequest::SPEC,
+    CreateStreamUrlRequest::SPEC,
     TunnelFrame::SPEC,
     ListWorkersRequest::SPEC,
     GetWorkerDemandRequest::SPEC,
@@ -5433,6 +5513,9 @@ macro_rules! with_operations {
             CancelTaskGroupRequest,
             RetryTaskGroupRequest,
             DeleteTaskGroupRequest,
+            AppendStreamRequest,
+            ReadStreamRequest,
+            CreateStreamUrlRequest,
             ListWorkersRequest,
             GetWorkerDemandRequest,
             EndWorkerGracesRequest,

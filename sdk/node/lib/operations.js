@@ -140,6 +140,39 @@ exports.signalTask = (task, body) => ({
 });
 
 /**
+ * @param {string} task
+ * @param {schemas.AppendStreamRequest} body
+ * @returns {Request<schemas.AppendStreamResponse>}
+ */
+exports.appendStream = (task, body) => ({
+  method: "POST",
+  path: `/tasks/${encodeURIComponent(task)}/stream`,
+  body,
+});
+
+/**
+ * @param {string} task
+ * @param {schemas.ReadStreamQuery} query
+ * @returns {Request<schemas.ReadStreamResponse>}
+ */
+exports.readStream = (task, query = {}) => ({
+  method: "GET",
+  path: `/tasks/${encodeURIComponent(task)}/stream`,
+  query,
+});
+
+/**
+ * @param {string} task
+ * @param {schemas.CreateStreamUrlRequest} body
+ * @returns {Request<schemas.StreamUrl>}
+ */
+exports.createStreamUrl = (task, body) => ({
+  method: "POST",
+  path: `/tasks/${encodeURIComponent(task)}/stream/urls`,
+  body,
+});
+
+/**
  * @param {schemas.CreateTaskGroupRequest} body
  * @returns {Request<schemas.CreateTaskGroupResponse>}
  */

@@ -183,6 +183,42 @@ export interface ListStepsResponse {
   accepts_run_ms?: boolean;
 }
 
+export interface AppendStreamResponse {
+  closed: boolean;
+}
+
+export interface StreamItem {
+  value: string;
+  step?: string | null;
+}
+
+export interface StreamEvent {
+  cursor: string;
+  kind?: "item" | "progress" | "restart" | "gap" | "end";
+  task: string;
+  code: string;
+  child?: boolean;
+  at_ms: number;
+  value?: string;
+  step?: string;
+  percent?: number;
+  message?: string;
+  keep_steps?: Array<string>;
+  count?: number;
+  state?: "delayed" | "waiting" | "preparing" | "running" | "complete" | "error" | "timed_out" | "cancelled";
+}
+
+export interface ReadStreamResponse {
+  events: Array<StreamEvent>;
+  next: string;
+  ended: boolean;
+}
+
+export interface StreamUrl {
+  path: string;
+  expires_at_ms: number;
+}
+
 export interface TaskDestinationOutput {
   queue?: string;
   code?: string;
@@ -761,6 +797,22 @@ export interface BeginWaitRequest {
 export interface SignalTaskRequest {
   name: string;
   value?: string | null;
+}
+
+export interface AppendStreamRequest {
+  offset?: number | null;
+  items?: Array<StreamItem> | null;
+}
+
+export interface ReadStreamQuery {
+  after?: string;
+  children?: boolean;
+  wait_ms?: number;
+}
+
+export interface CreateStreamUrlRequest {
+  children?: boolean | null;
+  ttl_ms?: number | null;
 }
 
 export interface CreateTaskGroupRequest {

@@ -159,6 +159,7 @@ fn hint(mutant: Mutant) -> Hint {
         | M::BatchResultsShifted
         | M::LostTaskSharesAgain
         | M::StepForgotten
+        | M::StreamItemRepeated
         | M::WaitEndsTwice
         | M::SealRepeatsCallback
         | M::CallbackBeforeRetry => (&[KillOne, Transfer], More::Flow),

@@ -18,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{egress, ordering, push, refill, remote, tasks, warm, workload};
+use crate::{egress, flow, ordering, push, refill, remote, tasks, warm, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -84,6 +84,7 @@ pub struct Record {
     pub egress: egress::Ledger,
     pub ordering: ordering::Ledger,
     pub warm: warm::Ledger,
+    pub streams: flow::streams::Ledger,
 }
 
 impl Record {
@@ -97,6 +98,7 @@ impl Record {
             egress: egress::Ledger::default(),
             ordering: ordering::Ledger::default(),
             warm: warm::Ledger::default(),
+            streams: flow::streams::Ledger::default(),
         }
     }
 

@@ -278,7 +278,8 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
     violations.into_iter().for_each(|text| mishaps.blame(Kind::Ordering, text));
     let group = flow::raft_group(plan.settings.groups);
     if let Some(Some(rows)) = states.get(group).filter(|_| plan.flow) {
-        let found = flow::findings(&histories[group].applied, rows, group);
+        let readings = cluster.record.streams.readings();
+        let found = flow::findings(&histories[group].applied, rows, group, &readings);
         proofs.extend(found.proofs);
         found.violations.into_iter().for_each(|text| mishaps.blame(Kind::Flow, text));
     }

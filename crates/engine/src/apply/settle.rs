@@ -105,6 +105,9 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::ReferenceParts { number, .. } => {
             return reference::retention::delete_parts(state, timer, *number, budget);
         }
+        Timer::Stream { number, .. } => {
+            return crate::stream::life::delete_chunks(state, timer, *number, budget);
+        }
         Timer::Journal { number, .. } => {
             return step::journal::delete_steps(state, timer, *number, budget);
         }

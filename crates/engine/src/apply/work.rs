@@ -87,6 +87,9 @@ pub(crate) fn apply(
             task::retry::apply(state, project, task, delay, pool, keeps_due, fresh)?
         }
         WorkCommand::Step(command) => crate::step::apply(state, project, *command)?,
+        WorkCommand::AppendStream(command) => {
+            crate::stream::append::apply(state, project, *command)?
+        }
         WorkCommand::TaskGroup(command) => crate::task_group::apply(state, project, *command)?,
         WorkCommand::ChangeReference { name, change } => {
             return crate::reference::apply(state, project, &name, change);

@@ -25,6 +25,7 @@ pub(crate) mod routing;
 pub(crate) mod security;
 pub(crate) mod shared_limit;
 pub(crate) mod step;
+pub(crate) mod stream;
 pub(crate) mod task_group;
 pub(crate) mod task_options;
 pub(crate) mod trace;

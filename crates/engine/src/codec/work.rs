@@ -19,7 +19,7 @@ pub(crate) use crate::codec::work_values::{
     put_task, take_code_ref, take_login, take_message_task, take_one, take_priority, take_schedule,
     take_settings, take_share, take_slots, take_task,
 };
-use crate::codec::{application, reference, step, task_group};
+use crate::codec::{application, reference, step, stream, task_group};
 use crate::fault::DecodeError;
 use crate::tables::refill::{put_nodes, take_nodes};
 
@@ -65,6 +65,7 @@ const TRIM_HISTORY: u8 = 158;
 const PAUSE_VERSION: u8 = 160;
 const MOVE_WAITING_TASKS: u8 = 80;
 const STEP: u8 = 110;
+const APPEND_STREAM: u8 = 170;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -81,6 +82,7 @@ const GROUP_CHANGED: u8 = 12;
 const PART_ADDED: u8 = 13;
 const TASKS_MOVED: u8 = 80;
 const STEP_STORED: u8 = 110;
+const STREAM_APPENDED: u8 = 170;
 
 /// Writes nothing where there are none.
 pub(crate) fn put_limits(writer: &mut Writer, limits: TaskLimits) {
@@ -182,6 +184,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(RETRY_TASK);
             writer.fixed(task.0);
             writer.var(delay.0);
+        }
+        WorkCommand::AppendStream(command) => {
+            writer.u8(APPEND_STREAM);
+            stream::put_command(writer, command);
         }
         WorkCommand::Step(command) => {
             writer.u8(STEP);
@@ -361,6 +367,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
             let (task, delay) = (TaskId(reader.fixed()?), Millis(reader.var()?));
             WorkCommand::RetryTask { task, delay, pool: None, keeps_due: false, fresh: false }
         }
+        APPEND_STREAM => WorkCommand::AppendStream(stream::take_command(reader)?.into()),
         STEP => WorkCommand::Step(step::take_command(reader)?.into()),
         TASK_GROUP => WorkCommand::TaskGroup(task_group::take_command(reader)?.into()),
         CHANGE_REFERENCE => WorkCommand::ChangeReference {
@@ -479,6 +486,10 @@ pub(crate) fn put_outcome(writer: &mut Writer, outcome: &WorkOutcome) {
             step::put_step(writer, step);
             writer.u8(u8::from(*existed));
         }
+        WorkOutcome::StreamAppended { is_closed } => {
+            writer.u8(STREAM_APPENDED);
+            writer.u8(u8::from(*is_closed));
+        }
         WorkOutcome::TaskGroup(outcome) => {
             writer.u8(GROUP_CHANGED);
             task_group::put_outcome(writer, outcome);
@@ -541,6 +552,7 @@ pub(crate) fn take_outcome(reader: &mut Reader<'_>) -> Result<WorkOutcome, Decod
         STEP_STORED => {
             WorkOutcome::Step { step: step::take_step(reader)?.into(), existed: reader.flag()? }
         }
+        STREAM_APPENDED => WorkOutcome::StreamAppended { is_closed: reader.flag()? },
         GROUP_CHANGED => WorkOutcome::TaskGroup(task_group::take_outcome(reader)?),
         PART_ADDED => {
             let (parts, position) = (reader.var32()?, reader.var32()?);

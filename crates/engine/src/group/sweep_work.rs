@@ -18,6 +18,7 @@ use crate::group::sweep::sweep_prefix;
 use crate::runner::slots;
 use crate::state::State;
 use crate::step::journal;
+use crate::stream;
 use crate::tables::pool::PoolRow;
 use crate::tables::task::TaskRow;
 use crate::tables::{
@@ -131,7 +132,9 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
         }
     }
     journal::leave(state, id, &row)?;
+    stream::life::leave(state, id, &row)?;
     rows += usize::from(row.flow.steps.has_journal) * journal::LEAVE_ROWS;
+    rows += usize::from(row.flow.stream_bytes.is_some()) * stream::life::LEAVE_ROWS;
     state.rows.delete(Table::Row, task::key(id));
     delete_payload(state, id, &row);
     by_message::remove(state, id, &row);

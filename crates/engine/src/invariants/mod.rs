@@ -15,6 +15,7 @@ mod projects;
 mod push;
 mod references;
 mod steps;
+mod streams;
 mod subscriptions;
 mod task_keys;
 mod tasks;
@@ -49,6 +50,7 @@ pub enum Rule {
     TasksByMessage,
     References,
     Steps,
+    Streams,
     Deployments,
     Counters,
 }
@@ -95,6 +97,7 @@ pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
     groups::check(&mut checker, &projects);
     references::check(&mut checker, &projects);
     steps::check(&mut checker, &projects);
+    streams::check(&mut checker, &projects);
     applications::check(&mut checker);
     Ok(checker.finish(|table, key| rule_of_derived(&rows, table, key)))
 }
@@ -116,6 +119,7 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
         (Table::Row, [b'A', ..]) if key.get(9) == Some(&b'h') => Rule::Deployments,
         (Table::Index, [b'%', ..]) => Rule::References,
         (Table::Row, [b'*', b'n', ..]) => Rule::Steps,
+        (Table::Row, [b'*', b't', ..]) | (Table::Index, [b'*', ..]) => Rule::Streams,
         (Table::Row, [b'O', b'n' | b'm' | b'i' | b'c', ..]) | (Table::Index, [b'g', ..]) => {
             Rule::TaskGroups
         }

@@ -66,6 +66,7 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
         checker.ensure(is_held || row.flow.permit.is_none(), Rule::Tasks, key, "keeps a permit");
         limits::count_task(checker, &row);
         steps::count_task(checker, id, &row);
+        super::streams::count_task(checker, id, &row);
         let amounts = if matches!(row.state, TaskState::Ended(_)) {
             check_finished(checker, id, &row)
         } else {
@@ -293,6 +294,7 @@ fn check_totals(checker: &mut Checker<'_>, projects: &Projects) {
                 ("codes", row.codes),
                 ("suspended", row.suspended),
                 ("step_bytes", row.step_bytes),
+                ("stream_bytes", row.stream_bytes),
                 ("tasks", row.tasks),
                 ("running", row.running),
                 ("shared_tasks", row.shared_tasks),

@@ -41,6 +41,7 @@ pub mod read_security;
 pub mod read_smoke;
 pub mod read_stats;
 pub mod read_steps;
+pub mod read_stream;
 pub mod read_task_groups;
 pub mod read_task_search;
 pub mod read_traces;

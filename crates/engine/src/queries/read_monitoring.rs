@@ -185,7 +185,7 @@ pub struct ProjectLoad {
     pub codes: u64,
     /// Unfinished ones.
     pub tasks: u64,
-    pub quotas: [QuotaUse; 17],
+    pub quotas: [QuotaUse; 18],
 }
 
 pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectLoad, Fault> {
@@ -217,6 +217,7 @@ pub fn project_load(view: &dyn KvRead, project: &ProjectInfo) -> Result<ProjectL
         ("references", references.rows, reference::ROWS_MAX),
         ("reference_bytes", references.bytes, reference::BYTES_MAX),
         ("step_bytes", work.step_bytes, step::JOURNALS_BYTES_MAX),
+        ("stream_bytes", work.stream_bytes, bessemer_model::limits::STREAMS_BYTES_MAX),
     ];
     Ok(ProjectLoad {
         messages: usage.messages,

@@ -3,6 +3,9 @@
 //! Table `Row`: `*j` run → journal · `*n` journal's number, name → index.
 //! Table `Body`: journal's number, index → step.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
 use bessemer_model::TaskId;
 use bessemer_model::work::step::Step;
 use bessemer_seam::kv::{KvRead, Table};
@@ -10,7 +13,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::step::{put_step, take_step};
 use crate::fault::{DecodeError, Fault};
-use crate::tables::{number_at, read};
+use crate::tables::{end_of, number_at, read};
 
 const VERSION: u8 = 1;
 pub(crate) const JOURNALS: &[u8] = b"*j";
@@ -84,6 +87,16 @@ impl JournalRow {
     /// What it adds to `WorkUsage::step_bytes`.
     pub fn active_bytes(&self) -> u64 {
         if self.current.is_some() { self.bytes } else { 0 }
+    }
+
+    /// The names of its entries. It reads no value.
+    pub fn names(&self, view: &dyn KvRead) -> Result<BTreeSet<Box<str>>, Fault> {
+        let (prefix, mut names) = (name_key(self.number, ""), BTreeSet::new());
+        view.scan(Table::Row, &prefix, &end_of(&prefix), &mut |key, _| {
+            names.insert(String::from_utf8_lossy(&key[prefix.len()..]).into());
+            ControlFlow::Continue(())
+        })?;
+        Ok(names)
     }
 
     /// The step with its index.

@@ -27,6 +27,7 @@
 //! `task_group.rs` has `O` in `Row`, `g` in `Index`, and the ids of groups in `Body`.
 //! `reference.rs` has `%` and `#` in `Row`, `%` in `Index`, and its own numbers in `Body`.
 //! `journal.rs` has `*` in `Row`, and its own numbers in `Body`.
+//! `stream.rs` has `*s` and `*t` in `Row`, `*` in `Index`, and its own numbers in `Body`.
 //! `subscription.rs` has `$` in `Row`. `outbox.rs` has `;` in `Row`.
 //! `task/once.rs` has `+` in `Row`. `refill.rs` has `!` in `Row`. `code.rs` has `?` in `Row`.
 //! `function_history.rs` has `[` in `Row`, and `[`, `]` and `}` in `Index`. `task/once.rs` also has `-`
@@ -80,6 +81,7 @@ pub mod secret;
 pub mod sign_in;
 pub mod source;
 pub mod stats;
+pub mod stream;
 pub mod subscription;
 pub mod task;
 pub mod task_flow;

@@ -304,6 +304,7 @@ impl TaskRow {
             + self.log.bytes
             + u64::from(self.result_bytes.unwrap_or(0))
             + self.flow.steps.journal_bytes
+            + self.flow.stream_bytes.unwrap_or(0)
     }
 
     pub fn encode(&self) -> Vec<u8> {

@@ -52,6 +52,7 @@ const INHERITS_KEY: u8 = 155;
 const GRANTED_GRACE: u8 = 210;
 /// Added by format 6.
 const JOB: u8 = 158;
+const STREAM_BYTES: u8 = 244;
 const EARLY_IDS: u8 = 230;
 const EARLY_ID: u8 = 231;
 const CALL: u8 = 245;
@@ -109,6 +110,8 @@ pub(crate) struct TaskFlow {
     pub permit: Option<u64>,
     /// Its row in `job.rs`, unless it is the only try of its job.
     pub job: Option<TaskId>,
+    /// Set if it counts in `StreamRow::tries`: the size of the stream when it ended, and 0 before.
+    pub stream_bytes: Option<u64>,
     /// That of the submit that created its job. It names the first try.
     pub early_id: Option<EarlyId>,
     /// Those that name this try: of its own submit and of those that were merged into it, the
@@ -149,6 +152,7 @@ impl TaskFlow {
             unregistered: None,
             permit: None,
             job: None,
+            stream_bytes: None,
             early_ids: Vec::new(),
             outcome: self.outcome.for_retry(),
             call: None,
@@ -191,6 +195,7 @@ impl TaskFlow {
         writer.field(PERMIT, self.permit, Writer::var);
         writer.flag_field(INHERITS_KEY, self.inherits_key);
         writer.field(JOB, self.job.map(|job| job.0), Writer::var);
+        writer.field(STREAM_BYTES, self.stream_bytes, Writer::var);
         put_list_field(writer, EARLY_IDS, &self.early_ids, put_early_id);
         writer.field(EARLY_ID, self.early_id.as_ref(), put_early_id);
         self.outcome.put_fields(writer);
@@ -240,6 +245,7 @@ impl TaskFlow {
             permit: reader.field(PERMIT, Reader::var)?,
             inherits_key: reader.flag_field(INHERITS_KEY)?,
             job: reader.field(JOB, Reader::var)?.map(TaskId),
+            stream_bytes: reader.field(STREAM_BYTES, Reader::var)?,
             early_ids: take_list_field(reader, EARLY_IDS, take_early_id)?,
             early_id: reader.field(EARLY_ID, take_early_id)?,
             outcome: TaskOutcome::take_fields(reader)?,

@@ -46,6 +46,7 @@ const ADOPT: u8 = 34;
 const REFERENCE: u8 = 40;
 const REFERENCE_PARTS: u8 = 41;
 const JOURNAL: u8 = 110;
+const STREAM: u8 = 170;
 const FUNCTION_HISTORY: u8 = 150;
 const ONCE: u8 = 151;
 const LIMIT: u8 = 152;
@@ -113,6 +114,8 @@ pub(crate) enum Timer {
     ReferenceParts { due: Millis, number: u64 },
     /// More steps of a deleted journal are deleted. The value is how many are left.
     Journal { due: Millis, number: u64 },
+    /// More chunks of a deleted stream are deleted. The value is its parent and the first of them.
+    Stream { due: Millis, number: u64 },
     /// A function's finished tasks may have expired.
     FunctionHistory { due: Millis, project: u64, code: CodeId },
     /// The `once` value of a deleted task is forgotten.
@@ -166,6 +169,7 @@ impl Timer {
             | Timer::Reference { due, .. }
             | Timer::ReferenceParts { due, .. }
             | Timer::Journal { due, .. }
+            | Timer::Stream { due, .. }
             | Timer::FunctionHistory { due, .. }
             | Timer::Once { due, .. }
             | Timer::AdoptHistory { due, .. }
@@ -206,6 +210,7 @@ impl Timer {
             Timer::Reference { project, .. } => (REFERENCE, *project),
             Timer::ReferenceParts { number, .. } => (REFERENCE_PARTS, *number),
             Timer::Journal { number, .. } => (JOURNAL, *number),
+            Timer::Stream { number, .. } => (STREAM, *number),
             Timer::FunctionHistory { project, .. } => (FUNCTION_HISTORY, *project),
             Timer::Once { project, .. } => (ONCE, *project),
             Timer::AdoptHistory { from, .. } => (ADOPT_HISTORY, from.0),
@@ -260,6 +265,7 @@ impl Timer {
             | Timer::Adopt { .. }
             | Timer::ReferenceParts { .. }
             | Timer::Journal { .. }
+            | Timer::Stream { .. }
             | Timer::Limit { .. }
             | Timer::IndexPackages { .. } => {}
         }
@@ -317,6 +323,7 @@ impl Timer {
             }
             REFERENCE_PARTS => Timer::ReferenceParts { due, number: subject },
             JOURNAL => Timer::Journal { due, number: subject },
+            STREAM => Timer::Stream { due, number: subject },
             FUNCTION_HISTORY => {
                 Timer::FunctionHistory { due, project: subject, code: CodeId(reader.fixed()?) }
             }

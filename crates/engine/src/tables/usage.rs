@@ -37,6 +37,7 @@ const BY_FUNCTION: u8 = 152;
 const KEY_SETTINGS: u8 = 153;
 /// Added by format 6.
 const JOBS: u8 = 160;
+const STREAM_BYTES: u8 = 244;
 pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -81,6 +82,8 @@ pub(crate) struct WorkUsage {
     /// Keys with settings of their own.
     pub key_settings: u64,
     pub jobs: JobTotals,
+    /// Of the streams whose writers are unfinished.
+    pub stream_bytes: u64,
 }
 
 pub(crate) fn key(project: u64) -> [u8; 9] {
@@ -174,6 +177,7 @@ impl WorkUsage {
         self.by_function.put_field(&mut writer, BY_FUNCTION);
         writer.number_field(KEY_SETTINGS, self.key_settings, 0);
         self.jobs.put_field(&mut writer, JOBS);
+        writer.number_field(STREAM_BYTES, self.stream_bytes, 0);
         writer.finish()
     }
 
@@ -205,6 +209,7 @@ impl WorkUsage {
             by_function: Totals::take_field(&mut reader, BY_FUNCTION)?,
             key_settings: reader.number_field(KEY_SETTINGS, 0)?,
             jobs: JobTotals::take_field(&mut reader, JOBS)?,
+            stream_bytes: reader.number_field(STREAM_BYTES, 0)?,
         };
         reader.end()?;
         Ok(usage)

@@ -27,6 +27,7 @@ use crate::reference::link;
 use crate::state::State;
 use crate::stats::failures;
 use crate::step::journal;
+use crate::stream;
 use crate::tables::code_policy::Ages;
 use crate::tables::function_history::{Class, Kind, Measure};
 use crate::tables::job::Size;
@@ -432,6 +433,7 @@ impl History {
         link::deleted(state, id, &row)?;
         failures::resolve(state, id, &row)?;
         journal::leave(state, id, &row)?;
+        stream::life::leave(state, id, &row)?;
         delete_rows(state, id, row);
         self.usage.ended -= 1;
         self.usage.ended_bytes -= bytes;

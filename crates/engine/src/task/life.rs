@@ -364,6 +364,7 @@ pub(crate) fn hand_out(
         egress_address,
         version,
     });
+    crate::stream::life::assigned(state, id, row)?;
     let attempt = task.attempt();
     state.save_task(id, task);
     Ok(attempt)
@@ -532,6 +533,8 @@ pub(crate) fn finish(
         next = successor.or(retry);
         row.again = next;
     }
+    let job_end = (next.is_none() || next == successor).then_some(ran.end);
+    crate::stream::life::ended(state, id, &mut row, job_end)?;
     link::ended(state, id, &row, retry)?;
     if let Some(reason) = aborted.filter(|_| row.again.is_none() || row.again == successor) {
         abort::submit(state, code, (id, &mut row), reason)?;

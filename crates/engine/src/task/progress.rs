@@ -6,8 +6,9 @@ use bessemer_model::work::TaskState;
 use bessemer_model::{Outcome, ProjectId, Rejection, TaskId};
 
 use crate::apply::work::check_text;
-use crate::fault::Refusal;
+use crate::fault::{Fault, Refusal};
 use crate::state::State;
+use crate::stream;
 use crate::tables::task::TaskRow;
 
 pub(crate) fn apply(
@@ -18,7 +19,7 @@ pub(crate) fn apply(
     message: Box<str>,
 ) -> Result<Outcome, Refusal> {
     let row = check(state, project, task, percent, &message)?;
-    change(state, task, TaskRow { percent, message, ..row });
+    change(state, task, TaskRow { percent, message, ..row })?;
     Ok(tell())
 }
 
@@ -41,8 +42,10 @@ fn check(
     }
 }
 
-fn change(state: &mut State, task: TaskId, row: TaskRow) {
+fn change(state: &mut State, task: TaskId, mut row: TaskRow) -> Result<(), Fault> {
+    stream::progress::record(state, task, &mut row)?;
     state.save_task(task, row);
+    Ok(())
 }
 
 fn tell() -> Outcome {

@@ -17,6 +17,7 @@ use crate::reference::link;
 use crate::state::State;
 use crate::stats::tasks as stats;
 use crate::step::journal;
+use crate::stream;
 use crate::tables::number_at;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
@@ -112,6 +113,7 @@ fn replace(
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
     journal::leave(state, id, &row)?;
+    stream::life::leave(state, id, &row)?;
     // Earlier tries still point to it.
     new.flow.job = row.flow.job;
     new.flow.early_ids = std::mem::take(&mut row.flow.early_ids);

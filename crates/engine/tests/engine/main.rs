@@ -58,6 +58,7 @@ mod state_words;
 mod stats;
 mod stats_words;
 mod steps;
+mod streams;
 mod task_cost;
 mod task_groups;
 mod task_history;

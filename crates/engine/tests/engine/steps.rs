@@ -29,7 +29,7 @@ fn page(world: &World, task: &str, from: u32) -> Option<StepPage> {
     reads::steps(world.engine.kv(), &world.project, task, from, usize::MAX).unwrap()
 }
 
-fn view(world: &World, task: &str) -> TaskView {
+pub fn view(world: &World, task: &str) -> TaskView {
     let task = TaskId(world.number_of(task));
     read_work::task(world.engine.kv(), &world.project, task).unwrap().unwrap()
 }
@@ -92,7 +92,7 @@ pub fn look(world: &mut World, said: &[&str]) -> Option<String> {
     })
 }
 
-fn running() -> World {
+pub fn running() -> World {
     let mut world = World::new();
     say_all(&mut world, "code job | join a 1 | submit job x | place t1@a/1");
     world
@@ -260,7 +260,7 @@ fn a_restored_cluster_keeps_its_waits() {
 }
 
 /// A command about one of the newest tasks, mostly an unfinished one, and that task.
-fn random_line(world: &mut World, chance: &mut Chance) -> (String, Option<String>) {
+pub fn random_line(world: &mut World, chance: &mut Chance) -> (String, Option<String>) {
     let (rows, any) = (world.engine.kv().view(), chance.below(5) == 0);
     let wanted = |task: &TaskView| any || task.ended_at.is_none();
     let tasks = read_work::list_tasks(&rows, &world.project, &wanted, &Page::first(4), 99);

@@ -401,6 +401,7 @@ pub fn outcome(world: &mut World, outcome: &WorkOutcome) -> String {
         }
         WorkOutcome::TaskGroup(outcome) => crate::group_words::outcome(world, outcome),
         WorkOutcome::Step { step, existed } => crate::steps::words(step, *existed),
+        WorkOutcome::StreamAppended { is_closed } => crate::streams::words(*is_closed),
         WorkOutcome::PartAdded { parts, position, existed } => {
             format!("part {position} of {parts}{}", if *existed { " (existed)" } else { "" })
         }

@@ -188,7 +188,7 @@ impl World {
                     runners.insert(runner).then(|| format!("for {runner}"))
                 }
                 // Whatever is done with a task: it would only repeat the words.
-                Effect::TaskChanged { .. } => None,
+                Effect::TaskChanged { .. } | Effect::StreamChanged { .. } => None,
             })
             .collect();
         if !effects.is_empty() {
@@ -426,6 +426,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::StepInvalid { .. }
+        | Rejection::StreamInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. } => format!("{code}: {rejection}"),

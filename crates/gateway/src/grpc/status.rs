@@ -216,6 +216,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::StepInvalid { .. }
+        | Rejection::StreamInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }
@@ -405,6 +406,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         | Rejection::AttributeInvalid { .. }
         | Rejection::SettingInvalid { .. }
         | Rejection::StepInvalid { .. }
+        | Rejection::StreamInvalid { .. }
         | Rejection::MultiplyingLoop { .. }
         | Rejection::TransactionTooExpensive { .. }
         | Rejection::DeliveryLoop { .. }

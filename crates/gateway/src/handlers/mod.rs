@@ -52,6 +52,7 @@ mod task_bulk;
 mod task_groups;
 mod task_history;
 mod task_search;
+pub(crate) mod task_streams;
 pub(crate) mod tasks;
 mod tokens;
 mod transactions;

@@ -27,8 +27,8 @@ const ENDED: HeaderName = HeaderName::from_static("bessemer-log-ended");
 const FROM: HeaderName = HeaderName::from_static("bessemer-log-from");
 const ATTEMPT: HeaderName = HeaderName::from_static("bessemer-log-attempt");
 /// What a browser adds when it asks for events again. Source: HTML, "Server-sent events".
-const LAST_EVENT: HeaderName = HeaderName::from_static("last-event-id");
-const EVENTS: &str = "text/event-stream";
+pub(super) const LAST_EVENT: HeaderName = HeaderName::from_static("last-event-id");
+pub(super) const EVENTS: &str = "text/event-stream";
 /// Of 5 s, in a log that is followed as text: no word shows whether anybody is still there. Together the longest
 /// time that a task runs.
 const SILENCES_MAX: u32 = 720;
@@ -138,7 +138,7 @@ impl Telling {
 }
 
 /// A comment: keeps the connection alive.
-const SILENCE: &str = ":\n\n";
+pub(super) const SILENCE: &str = ":\n\n";
 
 /// `held` and `bytes` as text. What may be the beginning of a character is held, unless this is the end.
 fn text(held: &mut Vec<u8>, bytes: &[u8], ended: bool) -> String {

@@ -12,7 +12,7 @@ use bessemer_wire_core::v1::*;
 use http::header::{ACCEPT, CACHE_CONTROL};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
-use super::{codes, invocations, logs};
+use super::{codes, events, invocations, logs};
 use crate::call::{self, Call, Door};
 use crate::handlers::{Handler, backups};
 use crate::handshake::add_webhook;
@@ -40,10 +40,13 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     let mut routes = RouteTable::default();
     macro_rules! routes {
         ([$($request:ty,)*] $other:tt) => {
-            $(add::<$request>(&mut routes, door.on(<$request>::SPEC, serve::<$request>));)*
+            $(if <$request>::SPEC.rpc != ReadStreamRequest::SPEC.rpc {
+                add::<$request>(&mut routes, door.on(<$request>::SPEC, serve::<$request>));
+            })*
         };
     }
     bessemer_wire_core::with_operations!(routes);
+    add::<ReadStreamRequest>(&mut routes, door.on(ReadStreamRequest::SPEC, events::read_stream));
     add::<PutCodeRequest>(&mut routes, door.on_upload(PutCodeRequest::SPEC, codes::put));
     add::<GetPackageRequest>(&mut routes, door.on(GetPackageRequest::SPEC, codes::package));
     add::<FollowLogRequest>(&mut routes, door.on(FollowLogRequest::SPEC, logs::log));
@@ -67,7 +70,9 @@ fn add<O: Routed>(routes: &mut RouteTable, handler: impl call::Handler) {
     routes.add(O::ROUTE.method, O::ROUTE.path, handler);
 }
 
-async fn serve<O: Handler + Routed<Response: Object>>(mut call: Call) -> Result<Reply, Refusal> {
+pub(super) async fn serve<O: Handler + Routed<Response: Object>>(
+    mut call: Call,
+) -> Result<Reply, Refusal> {
     let request: O = request(&call, &call.body)?;
     if releases_memory(&O::SPEC) {
         drop(std::mem::take(&mut call.body));

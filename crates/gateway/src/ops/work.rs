@@ -288,7 +288,7 @@ fn write_projects(out: &mut Writer<'_, '_, ProjectSample>) -> fmt::Result {
         "bessemer_quota_used",
         "What the project holds, by quota: messages, bytes, queues, retry_keys, tokens, schedules, \
          codes, tasks, package_storage_bytes, task_groups, task_group_members, task_group_bytes, \
-         references, reference_bytes or step_bytes",
+         references, reference_bytes, step_bytes or stream_bytes",
         &["project", "quota"],
     );
     out.split(used, |it| Some(it.quotas.iter().map(|quota| (quota.name, quota.used))))?;

@@ -179,6 +179,7 @@ async fn reflection_shows_every_service() {
         "bessemer.v1.StreamService",
         "bessemer.v1.TaskGroupService",
         "bessemer.v1.TaskService",
+        "bessemer.v1.TaskStreamService",
         "bessemer.v1.TokenService",
         "bessemer.v1.TunnelService",
         "bessemer.v1.WorkerService",

@@ -179,6 +179,33 @@ pub const HISTORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Maximum of the quota `history_bytes_max`.
 pub const HISTORY_BYTES_CEILING: u64 = 1024 << 30;
 
+// # Streams
+
+/// Maximum size of one item of a job's stream, as JSON text.
+pub const STREAM_ITEM_BYTES_MAX: usize = 64 << 10;
+/// Maximum items per append.
+pub const STREAM_APPEND_ITEMS_MAX: usize = 1000;
+/// Maximum size of the values and step names of one append.
+pub const STREAM_APPEND_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a job's items, over all of its tries. Each item also counts its step's name and
+/// 4 bytes, and each append 64 bytes. Further items are dropped, and a gap is recorded.
+pub const STREAM_BYTES_MAX: u64 = 8 << 20;
+/// Maximum size of the streams of a project's unfinished jobs. Those of finished jobs count towards
+/// its task history.
+pub const STREAMS_BYTES_MAX: u64 = 1 << 30;
+/// Progress events that a stream keeps. Each further one replaces the previous one.
+pub const STREAM_PROGRESS_KEPT: u32 = 1000;
+/// A read of a stream stops after the append that reaches this number of events.
+pub const STREAM_PAGE_EVENTS: usize = 1000;
+/// A read of a stream stops after the append that reaches this size.
+pub const STREAM_PAGE_BYTES: u64 = 1 << 20;
+/// Minimum lifetime of a stream's URL.
+pub const STREAM_URL_TTL_MIN: Millis = Millis::from_secs(1);
+/// Default lifetime of a stream's URL.
+pub const STREAM_URL_TTL_DEFAULT: Millis = Millis::from_secs(15 * 60);
+/// Maximum lifetime of a stream's URL.
+pub const STREAM_URL_TTL_MAX: Millis = Millis::from_secs(24 * 60 * 60);
+
 // # Task groups
 
 /// Maximum length of the name of a task group or of a member.

@@ -18,6 +18,7 @@ use crate::work::runner::{Assignment, Event, Report};
 use crate::work::schedule::{NewSchedule, Plan};
 use crate::work::share::Share;
 use crate::work::step::{Step, StepCommand};
+use crate::work::stream::AppendStream;
 use crate::work::task::{Headers, NewTask, Variables};
 use crate::work::task_group::{GroupOutcome, TaskGroupCommand};
 
@@ -85,6 +86,8 @@ pub enum WorkCommand {
     RetryTask { task: TaskId, delay: Millis, pool: Option<PoolName>, keeps_due: bool, fresh: bool },
     /// → `Step`.
     Step(Box<StepCommand>),
+    /// → `StreamAppended`.
+    AppendStream(Box<AppendStream>),
     /// → `TaskGroup`.
     TaskGroup(Box<TaskGroupCommand>),
     /// As `ReferenceChange` says.
@@ -182,7 +185,7 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
-            WorkCommand::TrimHistory { .. } => ClusterVersion::V6,
+            WorkCommand::TrimHistory { .. } | WorkCommand::AppendStream(_) => ClusterVersion::V6,
             WorkCommand::SetCodeLimits { policy, .. } if policy.shortens_ended => {
                 ClusterVersion::V6
             }
@@ -453,6 +456,7 @@ impl WorkCommand {
             | WorkCommand::SubmitWebhook { .. }
             | WorkCommand::RunSchedule { .. }
             | WorkCommand::Step(_)
+            | WorkCommand::AppendStream(_)
             | WorkCommand::AssignMessages { .. } => true,
             WorkCommand::PauseCode { .. }
             | WorkCommand::PauseVersion { .. }
@@ -517,6 +521,10 @@ pub enum WorkOutcome {
         step: Box<Step>,
         /// An earlier write has won.
         existed: bool,
+    },
+    StreamAppended {
+        /// The stream stores no further items of the attempt.
+        is_closed: bool,
     },
     PartAdded {
         /// How many the reference has now.

@@ -31,6 +31,7 @@ pub mod share;
 pub mod shared;
 pub mod shared_limit;
 pub mod step;
+pub mod stream;
 pub mod successor;
 pub mod task;
 pub mod task_group;

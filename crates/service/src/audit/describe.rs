@@ -230,6 +230,7 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::CancelTask { .. }
         | WorkCommand::SetProgress { .. }
         | WorkCommand::Step(_)
+        | WorkCommand::AppendStream(_)
         | WorkCommand::RetryTask { .. }
         | WorkCommand::RunSchedule { .. }
         | WorkCommand::PlanSlots { .. }

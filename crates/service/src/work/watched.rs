@@ -23,6 +23,8 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Subject {
     Task(TaskId),
+    /// The stream of the job with this first try, and those of its children.
+    Stream(TaskId),
     Group(TaskGroupId),
     /// A project's number and the hash of a name. A collision costs one more read.
     Reference(u64, u64),

@@ -196,6 +196,49 @@ def signal_task(
     )
 
 
+def append_stream(
+    task: str,
+    body: schemas.AppendStreamRequest,
+    idempotency_key: str | None = None,
+) -> Request[schemas.AppendStreamResponse]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/stream",
+        body=body,
+        idempotency_key=idempotency_key,
+    )
+
+
+def read_stream(
+    task: str,
+    *,
+    after: str | None = None,
+    children: bool | None = None,
+    wait_ms: int | None = None,
+) -> Request[schemas.ReadStreamResponse]:
+    return Request(
+        "GET",
+        f"/tasks/{segment(task)}/stream",
+        query={
+            "after": after,
+            "children": children,
+            "wait_ms": wait_ms,
+        },
+    )
+
+
+def create_stream_url(
+    task: str,
+    body: schemas.CreateStreamUrlRequest,
+) -> Request[schemas.StreamUrl]:
+    return Request(
+        "POST",
+        f"/tasks/{segment(task)}/stream/urls",
+        body=body,
+        is_read=True,
+    )
+
+
 def create_task_group(
     body: schemas.CreateTaskGroupRequest,
     idempotency_key: str | None = None,

@@ -202,6 +202,44 @@ class ListStepsResponse(TypedDict):
     accepts_run_ms: NotRequired[bool]
 
 
+class AppendStreamResponse(TypedDict):
+    closed: bool
+
+
+class StreamItem(TypedDict):
+    value: str
+    step: NotRequired[str | None]
+
+
+class StreamEvent(TypedDict):
+    cursor: str
+    kind: NotRequired[Literal["item", "progress", "restart", "gap", "end"]]
+    task: str
+    code: str
+    child: NotRequired[bool]
+    at_ms: int
+    value: NotRequired[str]
+    step: NotRequired[str]
+    percent: NotRequired[int]
+    message: NotRequired[str]
+    keep_steps: NotRequired[list[str]]
+    count: NotRequired[int]
+    state: NotRequired[Literal[
+        "delayed", "waiting", "preparing", "running", "complete", "error", "timed_out", "cancelled"
+    ]]
+
+
+class ReadStreamResponse(TypedDict):
+    events: list[StreamEvent]
+    next: str
+    ended: bool
+
+
+class StreamUrl(TypedDict):
+    path: str
+    expires_at_ms: int
+
+
 class TaskDestinationOutput(TypedDict):
     queue: NotRequired[str]
     code: NotRequired[str]
@@ -771,6 +809,16 @@ class BeginWaitRequest(TypedDict):
 class SignalTaskRequest(TypedDict):
     name: str
     value: NotRequired[str | None]
+
+
+class AppendStreamRequest(TypedDict):
+    offset: NotRequired[int | None]
+    items: NotRequired[list[StreamItem] | None]
+
+
+class CreateStreamUrlRequest(TypedDict):
+    children: NotRequired[bool | None]
+    ttl_ms: NotRequired[int | None]
 
 
 class CreateTaskGroupRequest(TypedDict):

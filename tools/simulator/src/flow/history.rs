@@ -144,6 +144,8 @@ impl History {
                     };
                     vec![Event::Step { command: (**command).clone(), response }]
                 }
+                // `streams.rs` checks these.
+                (Command::Work(WorkCommand::AppendStream(_)), _) => continue,
                 (_, Err(rejection)) if is_own && !is_expected(rejection) => {
                     vec![Event::Rejected(rejection.clone())]
                 }

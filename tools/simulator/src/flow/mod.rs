@@ -24,6 +24,7 @@ pub mod revisions;
 mod runners;
 pub mod shared;
 pub mod steps;
+pub mod streams;
 pub mod workers;
 
 use std::sync::Arc;
@@ -169,6 +170,7 @@ impl Client {
         let functions = join(functions, self.fork().use_batches(until));
         let restrictions = join(self.fork().restrict(until), self.fork().use_policies(until));
         let references = join(self.fork().use_references(until), self.fork().use_steps(until));
+        let references = join(references, self.fork().use_streams(until));
         let finished = async {
             join5(clients, deploys, restrictions, functions, references).await;
             while self.read(true, is_idle).await != Some(true) {
@@ -250,7 +252,12 @@ pub(crate) fn raft_group(groups: usize) -> usize {
 }
 
 /// Checks the log of Raft group `group` and its final `rows`.
-pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findings {
+pub(crate) fn findings(
+    log: &[Applied],
+    rows: &MemoryKv,
+    group: usize,
+    readings: &[streams::Reading],
+) -> Findings {
     let findings = History::of(log, rows).and_then(|history| {
         let leftovers = leftovers(MemoryKv::load(rows.dump()), group)?;
         let codes =
@@ -262,6 +269,7 @@ pub(crate) fn findings(log: &[Applied], rows: &MemoryKv, group: usize) -> Findin
         resources::check(&history, &mut findings);
         batches::check(&history, rows, &mut findings)?;
         journals::check(&history, &mut findings);
+        streams::check(log, &history, readings, &mut findings);
         restriction::check(log, &mut findings);
         policies::check(log, rows, group, &mut findings)?;
         let ran = revisions::ran(&history, rows)?;
@@ -294,7 +302,7 @@ fn leftovers(rows: MemoryKv, group: usize) -> Result<Vec<String>, Fault> {
                 (Table::Row, [b'K' | b'R' | b'=', ..]) | (Table::Index, [b'B' | b'N', ..]) => true,
                 (Table::Row, [b'O', b'u', ..]) => false,
                 (Table::Row, [b'O' | b'%' | b'+' | b'*', ..])
-                | (Table::Index, [b'g' | b'%', ..]) => has_expired,
+                | (Table::Index, [b'g' | b'%' | b'*', ..]) => has_expired,
                 _ => false,
             };
             left.extend(is_left.then(|| format!("{table:?} {}", key.escape_ascii())));

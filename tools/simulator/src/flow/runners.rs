@@ -123,6 +123,7 @@ impl Client {
         }
         self.handle_guarded(AttemptId { task, number: attempt }, &payload).await;
         self.handle_durable(AttemptId { task, number: attempt }, &payload).await;
+        self.handle_streaming(AttemptId { task, number: attempt }, &payload).await;
         self.sleep(300).await;
         let ended = |end, retry, result| {
             Event::Ended(Ran {

@@ -49,7 +49,7 @@ impl Client {
         join_all((0..RUNS).map(|_| self.fork().follow_run(until))).await;
     }
 
-    async fn put_durable(&mut self, name: &str) {
+    pub(super) async fn put_durable(&mut self, name: &str) {
         let mut settings = Box::new(CodeSettings {
             program: Program { command: name.into(), ..Program::default() },
             scheduling: Scheduling {

@@ -19,5 +19,6 @@ mod secrets_and_tokens;
 mod seeds;
 mod slots;
 mod slow_links;
+mod streams;
 mod warm_instances;
 mod worker_placement;

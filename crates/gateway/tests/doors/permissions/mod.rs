@@ -9,5 +9,6 @@ mod lists;
 mod matrix;
 mod revocation;
 mod scopes;
+mod streams;
 mod task_groups;
 mod transport;
