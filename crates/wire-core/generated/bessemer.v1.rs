@@ -13831,7 +13831,7 @@ pub struct StreamEvent {
     /// For `progress`: its message.
     #[prost(string, optional, tag = "10")]
     pub message: ::core::option::Option<::prost::alloc::string::String>,
-    /// For `restart`: the saved steps whose items stay valid.
+    /// For `restart`: the saved steps whose items stay valid. If there are any, so do earlier gaps.
     #[prost(string, repeated, tag = "11")]
     pub keep_steps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// For `gap`: how many items the task could not send. Absent if the stream is full, so that all
@@ -13922,8 +13922,8 @@ pub struct CreateStreamUrlRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamUrl {
-    /// Starts with `/streams/`. Append it to the address at which browsers reach the cluster, and treat
-    /// it as a secret. It accepts the query parameter `after`.
+    /// Starts with `/streams/`. Append it to the address at which browsers reach the cluster, and
+    /// treat it as a secret. It accepts the query parameter `after`.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -13937,7 +13937,7 @@ pub enum StreamEventKind {
     Item = 1,
     /// A call of SetProgress. After a job's first 1,000, each one replaces the previous one.
     Progress = 2,
-    /// A new attempt replaces the job's earlier items. Discard those whose step is not in `keep_steps`.
+    /// A new attempt replaces earlier items. Discard those whose step is not in `keep_steps`.
     Restart = 3,
     /// Items are missing here.
     Gap = 4,
