@@ -127,11 +127,11 @@ class Bessemer:
         }
 
     @contextlib.contextmanager
-    def worker(self, *flags: object) -> Iterator[None]:
+    def worker(self, *flags: object, processes: int = SLOTS, log_name: str = "") -> Iterator[None]:
         """Runs `bessemer worker` in the directory of the benchmarks."""
-        log, env = self.cluster.directory / f"{self.project.id}.log", self.worker_env
+        log, env = self.cluster.directory / f"{log_name or self.project.id}.log", self.worker_env
         log.unlink(missing_ok=True)
-        command = [os.path.abspath(self.cluster.binary), "worker", "--processes", SLOTS, *flags]
+        command = [os.path.abspath(self.cluster.binary), "worker", "--processes", processes, *flags]
         with contextlib.chdir(pathlib.Path(__file__).parent):
             worker = clusters.spawn(*command, "--python", sys.executable, log=log, env=env)
         self.worker_pids = [worker.pid]
