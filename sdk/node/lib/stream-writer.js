@@ -7,10 +7,10 @@ const { isRejected } = require("./errors.js");
 const operations = require("./operations.js");
 
 /** @import { Variables } from "./context.js" */
-/** @import { StreamItem } from "./schemas.js" */
+/** @typedef {{ value: string, step?: string }} StreamItem */
 
 const PERIOD_MS = 100;
-/** As much as a stream stores, so that a burst loses nothing that would have fitted. */
+/** About as much as a stream stores, because a synchronous burst is sent only afterwards. */
 const QUEUE_BYTES_MAX = 8 * 2 ** 20;
 const REQUEST_ITEMS_MAX = 1000;
 /** Escaping can double it, and the request then stays below the default `request_bytes_max`. */

@@ -21,7 +21,7 @@ export const answer = task("answer", retried, async () => {
 });
 
 /** It ends only after a reader has seen its item. */
-export const live = task("live", async () => {
+export const live = task("live", { allow: ["consume:seen"] }, async () => {
   current().emit({ half: "\ud83d" });
   while ((await new Queue("seen").reserve({ waitMs: 20_000 })).length === 0);
 });
@@ -54,7 +54,7 @@ export const fragile = task("fragile", full, (words) =>
 
 export const short = task("short", full, (words) => words.slice(1));
 
-export const consume = task("consume", full, async (bodies) => {
+export const consume = task("consume", { ...full, allow: ["post:calls"] }, async (bodies) => {
   await new Queue("calls").post(bodies);
   return bodies.map((body) => (body === "bad" ? new PermanentError("The body is bad.") : null));
 });
