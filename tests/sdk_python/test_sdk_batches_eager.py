@@ -134,6 +134,12 @@ def test_a_mismatched_event_never_has_the_wrong_shape() -> None:
         handle_batch(bessemer.task(pytest.fail, name="single"), one(1))
 
 
+def test_a_joined_item_that_looks_like_a_callback_is_only_data() -> None:
+    event = {"group": "g", "total": 1, "results_dropped": 0}
+    member = {"event": event, "variables": {"TASK_GROUP": "g"}}
+    assert hints(handle_batch(batched(lambda items: items), member)) == [event]
+
+
 def test_a_queue_trigger_makes_one_call() -> None:
     seen = []
 

@@ -111,7 +111,7 @@ class BatchHandler(Handler):
         if records := queue_records(event):
             items = [Item(one := new_attempt(), open_record(record, one)) for record in records]
         else:
-            items = [await self.decoded_item(io, event, attempt, "@own")]
+            items = [await self.decoded_item(io, event, attempt, False)]
         await self.call_items(attempt, items)
         if len(items) > 1:
             errors = zip(records, (item.info.error for item in items))
@@ -130,14 +130,12 @@ class BatchHandler(Handler):
         attempt = Attempt({**given["variables"], **shared})
         is_binary = "event_base64" in given
         event = base64.b64decode(given["event_base64"]) if is_binary else given["event"]
-        # The token is the first item's, so `@own` would give another item the wrong results.
-        own_group = "@own" if attempt._id == call._id else ""
-        return await self.decoded_item(io, event, attempt, own_group)
+        return await self.decoded_item(io, event, attempt, attempt._id != call._id)
 
-    async def decoded_item(self, io: Io, event: Any, attempt: Attempt, own_group: str) -> Item:
+    async def decoded_item(self, io: Io, event: Any, attempt: Attempt, has_joined: bool) -> Item:
         item = Item(attempt)
         try:
-            args, kwargs = await self.arguments(io, event, attempt, own_group)
+            args, kwargs = await self.arguments(io, event, attempt, has_joined)
             self.bind(args, kwargs)
             item.value = args[0]
         except (PermanentError, Unavailable) as error:

@@ -39,6 +39,7 @@ from ._values import decode, milliseconds
 from ._wait import Wait
 
 SHAPES_MAX = 32
+CALLBACK_FIELDS = {"group", "total", "results_dropped"}
 SUSPENSION_CAUGHT = (
     "The task is suspended at %r, so this attempt's result or error is ignored. "
     "Do not catch BaseException around a wait."
@@ -175,7 +176,7 @@ class Handler:
                     f"{self.name}() got a batch, but its decorator does not set batch. "
                     "Set batch there, or remove it from the manifest."
                 )
-            args, kwargs = await self.arguments(io, event, attempt, "@own")
+            args, kwargs = await self.arguments(io, event, attempt)
             try:
                 self.check_shape(len(args), *kwargs)
             except TypeError as error:
@@ -195,18 +196,20 @@ class Handler:
         body = open_record(record, attempt)
         return await self.call(attempt, [body] if self.takes_event else [], {}, self.run_plain)
 
-    async def arguments(self, io: Io, event: Any, attempt: Attempt, own_group: str) -> Arguments:
-        """`own_group` is the alias by which the token can read the attempt's group, if any."""
+    async def arguments(
+        self, io: Io, event: Any, attempt: Attempt, has_joined: bool = False
+    ) -> Arguments:
+        """A callback never joins another task's call, whose token would read the wrong group."""
         # A schedule cannot carry the marker, but its payload is never a stranger's.
         is_marked = metadata.is_marked(attempt._variables.get("TRACESTATE"))
         if given := envelope(event, is_marked or "SCHEDULE_ID" in attempt._variables):
             return given
         fields = event if isinstance(event, dict) else {}
-        if attempt.group and {"group", "total", "results_dropped"} <= fields.keys():
+        if attempt.group and not has_joined and CALLBACK_FIELDS <= fields.keys():
             payload = fields.get("payload") or '{"args": []}'
             args, kwargs = envelope(decode(payload), True) or ([decode(payload)], {})
             if self.takes_event:
-                name = attempt.group if attempt.is_eager or not own_group else own_group
+                name = attempt.group if attempt.is_eager else "@own"
                 args = [await read_results(Wait(io, attempt.client, None), name), *args]
             return args, kwargs
         if fields.get("detail-type") == "Scheduled Event":
