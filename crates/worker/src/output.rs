@@ -3,6 +3,8 @@
 //! Invariant: a slow or closed standard output never delays a task or the lease. Lines are dropped
 //! instead; the cluster has the logs.
 
+mod batch;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::io::{self, Write};
@@ -87,6 +89,8 @@ impl Printer {
 struct Attempt {
     function: String,
     task: String,
+    /// The ids of all tasks in its call, if that is a batch.
+    batch: Option<Vec<String>>,
     at_most_once: bool,
     /// Output that has no line end yet.
     partial: Vec<u8>,
@@ -117,11 +121,20 @@ impl Attempt {
         partial.clear();
     }
 
-    fn end(mut self, state: &str, ms: Option<u64>, message: &str) {
+    /// `ends` replaces the state and the message for each task of a batch.
+    fn end(mut self, end: (&str, &str), ms: Option<u64>, ends: Option<Vec<(&str, String)>>) {
         if !self.partial.is_empty() {
             self.print_line();
         }
-        let Attempt { function, task, printer, .. } = self;
+        let tasks = self.batch.as_deref().unwrap_or(std::slice::from_ref(&self.task));
+        for (place, task) in tasks.iter().enumerate() {
+            let own = ends.as_ref().map(|ends| (ends[place].0, ends[place].1.as_str()));
+            self.print_end(task, own.unwrap_or(end), ms);
+        }
+    }
+
+    fn print_end(&self, task: &str, (state, message): (&str, &str), ms: Option<u64>) {
+        let Attempt { function, printer, .. } = self;
         if printer.json {
             let line = json!({
                 "function": function, "task": task, "state": state, "ms": ms, "message": message,
@@ -138,7 +151,7 @@ impl Attempt {
             true => "it runs at most once, so it fails if it may have started",
             false => "returned to the cluster",
         };
-        self.end("interrupted", None, message);
+        self.end(("interrupted", message), None, None);
     }
 }
 
@@ -187,7 +200,9 @@ impl Printing {
                 };
                 let failure = bessemer_model::work::failure::shown(&ran.message);
                 let message = wait.as_deref().unwrap_or(&failure);
-                attempts.remove(&key)?.end(state, Some(ran.took.run.0), message);
+                let attempt = attempts.remove(&key)?;
+                let ends = attempt.batch.as_ref().and_then(|tasks| batch::ends(ran, tasks.len()));
+                attempt.end((state, message), Some(ran.took.run.0), ends);
             }
             Event::Lost | Event::LostBy(_) => attempts.remove(&key)?.interrupt(),
             _ => {}
@@ -226,6 +241,7 @@ impl Dispatcher for Printing {
             let entry = Attempt {
                 function,
                 task: task.to_string(),
+                batch: batch::tasks(&job),
                 at_most_once,
                 partial: Vec::new(),
                 printer,

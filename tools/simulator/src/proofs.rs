@@ -108,7 +108,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 60] = [
+pub const OF_FLOW: [&str; 63] = [
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",

@@ -27,8 +27,9 @@ pub(crate) fn configure(state: &mut State, code: &mut OpenCode, batching: Option
         state.remove_timer(&Timer::Batch { due, code: code.id });
         state.effects.add(Effect::TasksWaiting);
     }
-    let since = before.and_then(|window| window.since);
-    code.row.window = batching.map(|batching| BatchWindow { batching, since, fills_until: None });
+    let (since, totals) = before.map(|window| (window.since, window.totals)).unwrap_or_default();
+    code.row.window =
+        batching.map(|batching| BatchWindow { batching, since, fills_until: None, totals });
     refresh(state, code);
     limits::start_review(state, code);
 }

@@ -421,6 +421,7 @@ impl<'a> Census<'a> {
             let has_limit = flow.limits.key_concurrency.is_some()
                 || flow.limits.key_rate.is_some()
                 || flow.limited > 0
+                || code.row.window.is_some()
                 || code.row.policy.has_key_settings
                 || code.shared.is_some();
             let of_keys = if has_limit && keyed > 0 { self.key_starts(code, pool)? } else { keyed };

@@ -23,6 +23,7 @@ use crate::queries::read_messages::oldest_by_priority;
 use crate::queries::read_outcomes::unresolved_count;
 use crate::queue::lookup::find_queue;
 use crate::stats::{history, messages, tasks};
+pub use crate::tables::batch::BatchTotals;
 use crate::tables::code::{self, CodeRow};
 use crate::tables::message::{self, MessageRow};
 use crate::tables::outcomes::{HourWindow, TaskSums};
@@ -275,6 +276,8 @@ pub struct CodeStats {
     /// Keys with waiting or running tasks, and waiting tasks whose key is at a limit.
     pub keys: u64,
     pub key_limited: u64,
+    /// Set if it takes batches.
+    pub batches: Option<BatchTotals>,
     /// Its rate limit allows no start now.
     pub is_throttled: bool,
     /// Since the code package was created.
@@ -347,6 +350,7 @@ fn code_stats(view: &dyn KvRead, number: u64, id: &[u8], now: Millis) -> Result<
         running: row.running,
         keys: row.flow.active_keys(),
         key_limited: row.flow.limited,
+        batches: row.window.map(|window| window.totals),
         is_throttled: row.flow.throttled_until.is_some(),
         totals: ended.totals,
         completed_last_hour: ended.completed.estimate(now),

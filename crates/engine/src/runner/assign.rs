@@ -74,7 +74,7 @@ pub(crate) fn one(
     let holder = (holder, runner.version().cloned());
     let others = match revision.settings.scheduling.batch {
         Some(size) if worker::takes_batches(state, &one.runner, &runner, &code.row)? => {
-            batch::gather(state, &code, (one.task, &mut row), size)?
+            batch::gather(state, &mut code, (one.task, &mut row), size)?
         }
         Some(_) | None => Vec::new(),
     };

@@ -172,7 +172,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 suspend(state, code, id, row, Some(ran.took))
             });
         }
-        Event::Ended(ran) if row.shares_call() && batch::has_crashed(&ran) => {
+        Event::Ended(ran) if row.shares_call() && ran.has_crashed() => {
             let loss = Loss { reason: LostReason::BatchFailed, may_have_started: true };
             return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
                 lose(state, code, id, row, loss)

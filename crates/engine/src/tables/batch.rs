@@ -27,6 +27,14 @@ pub(crate) struct BatchWindow {
     pub since: Option<Millis>,
     /// Set, with a `Timer::Batch`, exactly while the tasks are held back.
     pub fills_until: Option<Millis>,
+    pub totals: BatchTotals,
+}
+
+/// The batches that a code package has started since it got the setting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BatchTotals {
+    pub calls: u64,
+    pub tasks: u64,
 }
 
 impl TaskRow {
@@ -86,6 +94,8 @@ impl BatchWindow {
         writer.var(window.batching.wait.0);
         writer.option_var(window.since.map(|at| at.0));
         writer.option_var(window.fills_until.map(|at| at.0));
+        writer.var(window.totals.calls);
+        writer.var(window.totals.tasks);
     }
 
     pub fn take(reader: &mut Reader<'_>) -> Result<BatchWindow, DecodeError> {
@@ -93,6 +103,7 @@ impl BatchWindow {
             batching: Batching { size: reader.var32()?, wait: Millis(reader.var()?) },
             since: reader.option_var()?.map(Millis),
             fills_until: reader.option_var()?.map(Millis),
+            totals: BatchTotals { calls: reader.var()?, tasks: reader.var()? },
         })
     }
 }

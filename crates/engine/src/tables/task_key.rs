@@ -195,7 +195,7 @@ impl KeyRow {
 
     /// Waiting tasks that a limit holds back.
     pub fn limited(&self) -> u64 {
-        if self.closed.is_now() { self.waiting } else { 0 }
+        if self.closed.is_now() && !self.is_filling { self.waiting } else { 0 }
     }
 
     pub fn concurrency(&self, limits: &CodeLimits) -> Option<u32> {

@@ -26,10 +26,10 @@ use crate::task::cancel;
 pub(crate) const FOLLOWERS_PER_COMMAND_MAX: usize = BATCHED_MESSAGES_MAX;
 
 /// Chooses up to `size - 1` waiting tasks to follow `first`, and records the call in all rows. The
-/// caller hands them out, the first one last. It reads at most twice `size` tasks.
+/// caller hands them out, the first one last, and saves the code. It reads at most twice `size` tasks.
 pub(crate) fn gather(
     state: &mut State,
-    code: &OpenCode,
+    code: &mut OpenCode,
     (id, first): (TaskId, &mut TaskRow),
     size: u32,
 ) -> Result<Vec<(TaskId, TaskRow)>, Fault> {
@@ -38,6 +38,10 @@ pub(crate) fn gather(
         false => Vec::new(),
     };
     let size = followers.len() as u32 + 1;
+    if let Some(window) = &mut code.row.window {
+        window.totals.calls += 1;
+        window.totals.tasks += u64::from(size);
+    }
     for (_, row) in &mut followers {
         row.flow.call = Some(Box::new(BatchCall::Follower { size, first: id }));
     }
@@ -143,11 +147,6 @@ pub(crate) fn start_followers(state: &mut State, first: &TaskRow) -> Result<(), 
         state.save_task(id, row);
     }
     Ok(())
-}
-
-/// Whether a call has failed in a way that one of its tasks may have caused.
-pub(crate) fn has_crashed(ran: &Ran) -> bool {
-    ran.end == End::TimedOut || ran.end == End::Error && ran.cause() == Cause::Crashed
 }
 
 /// How the task at `place` ends, whose call has ended as `call`. An item is moved out of `call`.

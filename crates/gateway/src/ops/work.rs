@@ -186,6 +186,18 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         &["project", "code"],
     );
     out.each(rate_limited, |it| Some(Value::Count(it.stats.is_throttled.into())))?;
+    let batches = Family::counter(
+        "bessemer_batches",
+        "Calls of a function with the setting batch, without those of queue triggers",
+        &["project", "code"],
+    );
+    out.each(batches, |it| Some(Value::Count(it.stats.batches?.calls)))?;
+    let batched_tasks = Family::counter(
+        "bessemer_batched_tasks",
+        "Tasks in those calls; divide it by bessemer_batches_total for the average size",
+        &["project", "code"],
+    );
+    out.each(batched_tasks, |it| Some(Value::Count(it.stats.batches?.tasks)))?;
     let ended = Family::counter(
         "bessemer_tasks",
         "Tasks that have ended, by state: complete, error, timed_out or cancelled",

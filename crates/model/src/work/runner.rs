@@ -294,6 +294,11 @@ impl Ran {
             || !self.items().is_empty()
     }
 
+    /// Whether it has crashed or timed out. One task of a batch may have caused that for all.
+    pub fn has_crashed(&self) -> bool {
+        self.end == End::TimedOut || self.end == End::Error && self.cause() == Cause::Crashed
+    }
+
     /// `TaskResult::items` of its result.
     pub fn items(&self) -> &[Ran] {
         self.result.as_ref().map_or(&[], |result| &result.items)
