@@ -33,6 +33,10 @@ export type { schemas, TaskSettings };
  *
  * With the setting `batch`, the function takes an array of items, and returns a `BatchTask`.
  */
+export function task<Args extends unknown[], R>(
+  name: string,
+  run: (...args: Args) => R,
+): Task<Args, R>;
 export function task<Item, R extends BatchReturn>(
   name: string,
   settings: TaskSettings & { batch: number },
@@ -43,10 +47,6 @@ export function task(
   settings: TaskSettings & { batch: number },
   run: (...args: never) => unknown,
 ): "With batch, the function must take one array, and return an array or nothing";
-export function task<Args extends unknown[], R>(
-  name: string,
-  run: (...args: Args) => R,
-): Task<Args, R>;
 export function task<Args extends unknown[], R>(
   name: string,
   settings: TaskSettings,
