@@ -118,14 +118,20 @@ LIMITS = {python_dict({key_with_unit(one): one.field for one in settings if one.
 
 def node_types(settings: list[Setting]) -> str:
     names = {one.key: node_name(one) for one in settings}
-    members = ""
+    members = batch_members = ""
     for one in settings:
         kind = " | ".join(map(json.dumps, one.words)) or NODE_TYPES[one.kind][0]
         kind += " | Limit" if one.key == "limit" else ""
         text = documentation(one, "In milliseconds.")
         text = re.sub(r"\w+_\w+", lambda match: names.get(match[0], match[0]), text)
         text = "\n   * ".join(textwrap.wrap(text, 90))
-        members += f"  /** {text} */\n  {names[one.key]}?: {kind};\n"
+        name = names[one.key]
+        member = f"  /** {text} */\n  {name}{'' if one.key == 'batch' else '?'}: {kind};\n"
+        # They change the function's signature, so they select another overload of `task`.
+        if one.key in ("batch", "batch_wait"):
+            batch_members += member
+            member = f"  /** See `BatchSettings`. */\n  {name}?: never;\n"
+        members += member
     return f"""// {HEADER}
 
 import type {{ Limit }} from "./api.js";
@@ -139,6 +145,10 @@ export interface TaskSettings {{
   /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
   softTimeoutMs?: number;
 {members}}}
+
+/** The settings of a function that takes the items of several jobs in one call. */
+export interface BatchSettings extends Omit<TaskSettings, "batch" | "batchWaitMs"> {{
+{batch_members}}}
 """
 
 
@@ -155,14 +165,14 @@ def node_module(settings: list[Setting]) -> str:
 
 const options = require("./options.js");
 
-/** @import {{ TaskSettings }} from "./api.js" */
+/** @import {{ BatchSettings, TaskSettings }} from "./api.js" */
 
 exports.SETTINGS = {checks};
 
-/** The fields of PutCode, without `limits`. @param {{TaskSettings}} given */
+/** The fields of PutCode, without `limits`. @param {{TaskSettings | BatchSettings}} given */
 exports.codeFields = (given) => {fields(is_limit=False)};
 
-/** The fields of `limits`. @param {{TaskSettings}} given */
+/** The fields of `limits`. @param {{TaskSettings | BatchSettings}} given */
 exports.limitFields = (given) => {fields(is_limit=True)};
 """
 

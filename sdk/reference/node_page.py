@@ -21,8 +21,8 @@ INTRODUCTION = """\
 This page lists everything that the package `bessemer` exports, with the text that your editor
 shows. For an introduction, read [Node](../languages/node.md). The types in `schemas` are the JSON
 objects of the [HTTP API](http-api.md)."""
-# It is generated into a file of its own, and appears after the function that takes it.
-SETTINGS, TAKES_SETTINGS = "TaskSettings", "task"
+# They are generated into a file of their own, and appear after the function that takes them.
+SETTINGS, TAKES_SETTINGS = ("TaskSettings", "BatchSettings"), "task"
 
 # A declaration or a member, as reference.js prints it.
 Entry = dict[str, Any]
@@ -76,7 +76,8 @@ def declaration(forms: list[Entry]) -> list[str]:
 
 def render() -> str:
     groups = {forms[0]["name"]: forms for forms in overloads(declarations())}
-    names = [name for name in groups if name != SETTINGS]
-    names.insert(names.index(TAKES_SETTINGS) + 1, SETTINGS)
+    names = [name for name in groups if name not in SETTINGS]
+    position = names.index(TAKES_SETTINGS) + 1
+    names[position:position] = SETTINGS
     blocks = [block for name in names for block in declaration(groups[name])]
     return "\n\n".join([INTRODUCTION, *blocks]) + "\n"

@@ -2,9 +2,9 @@
 // `./dev fix` writes docs/reference/node.md from the comments, with a heading for each section.
 
 import type * as schemas from "./schemas.js";
-import type { TaskSettings } from "./task-settings.js";
+import type { BatchSettings, TaskSettings } from "./task-settings.js";
 
-export type { schemas, TaskSettings };
+export type { BatchSettings, schemas, TaskSettings };
 
 // Section: Defining functions
 
@@ -37,21 +37,16 @@ export function task<Args extends unknown[], R>(
   name: string,
   run: (...args: Args) => R,
 ): Task<Args, R>;
-export function task<Item, R extends BatchReturn>(
-  name: string,
-  settings: TaskSettings & { batch: number },
-  run: (items: Item[]) => R,
-): BatchTask<Item, R>;
-export function task(
-  name: string,
-  settings: TaskSettings & { batch: number },
-  run: (...args: never) => unknown,
-): "With batch, the function must take one array, and return an array or nothing";
 export function task<Args extends unknown[], R>(
   name: string,
   settings: TaskSettings,
   run: (...args: Args) => R,
 ): Task<Args, R>;
+export function task<Item, R extends BatchReturn>(
+  name: string,
+  settings: BatchSettings,
+  run: (items: Item[]) => R,
+): BatchTask<Item, R>;
 
 /** What `task` returns: a function that can be called directly, or submitted to the cluster. */
 export interface Task<Args extends unknown[], R> extends RemoteTask<Args, Returned<Awaited<R>>> {
@@ -175,7 +170,7 @@ export interface RemoteTask<Args extends unknown[] = unknown[], R = unknown> ext
    * rejects with a `TypeError` if an argument is not JSON, such as a `Date`, `Map`, `Buffer`,
    * `bigint`, `NaN` or instance of a class.
    */
-  submit: (...args: Args) => TaskSubmission<R>;
+  submit: (...args: Args) => Submission<TaskHandle<R>, R>;
   /**
    * Creates a task, and resolves to its result. The token needs only the `invoke` permission,
    * unless the task is delayed or unique.
@@ -244,16 +239,16 @@ export interface Call<R = unknown> {
   readonly task: schemas.NewTask;
   readonly options: SubmitOptions;
   /** Creates the task, and resolves to its handle once it is durable. */
-  submit(): TaskSubmission<R>;
+  submit(): Submission<TaskHandle<R>, R>;
   /** As `submit().result(options)`, in one request where the options allow it. */
   invoke(options?: WaitOptions): Promise<R>;
 }
 
-/** A promise of a handle, with a shortcut to the handle's result. */
-export type Submission<Handle, R> = Promise<Handle> & { result(options?: WaitOptions): Promise<R> };
-
-/** The submission of one job, which also has a shortcut to the job's stream. */
-export type TaskSubmission<R> = Submission<TaskHandle<R>, R> & Pick<TaskHandle<R>, "stream">;
+/** A promise of a handle, with shortcuts to the handle's result, and to a job's stream. */
+export type Submission<Handle, R> = Promise<Handle> & {
+  result(options?: WaitOptions): Promise<R>;
+  stream: Handle extends { stream: infer Stream } ? Stream : undefined;
+};
 
 /** The type of the result of a `Call`. */
 export type ResultOf<C> = C extends Call<infer R> ? R : never;

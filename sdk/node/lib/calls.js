@@ -85,7 +85,7 @@ class Call {
     };
   }
 
-  /** @returns {api.TaskSubmission<unknown>} */
+  /** @returns {api.Submission<api.TaskHandle, unknown>} */
   submit() {
     return taskSubmission(() => Call.submitting([this], ([call]) => submitOne(call)));
   }

@@ -10,7 +10,7 @@ const { DEFINITION } = require("./runtime/modules.cjs");
  * @property {string} name
  * @property {Function} task What `task` has returned.
  * @property {Location} [at]
- * @property {import("./api.js").TaskSettings} settings They include the SDK's defaults.
+ * @property {import("./task.js").Settings} settings They include the SDK's defaults.
  * @property {boolean} needsArgument
  */
 

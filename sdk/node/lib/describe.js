@@ -68,7 +68,7 @@ async function tasksOf(file) {
   }
 }
 
-/** The JSON of PutCode, and `shared_limit`. @param {import("./api.js").TaskSettings} given */
+/** The JSON of PutCode, and `shared_limit`. @param {import("./task.js").Settings} given */
 function codeSettings(given) {
   const { named, shared_limit } = Limit.split(given);
   const limits = limitFields(named);

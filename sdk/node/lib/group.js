@@ -143,7 +143,7 @@ function build(calls, options, callback) {
   const built = {
     callback: (next, ...args) => followedBy(false, next, args),
     onSuccess: (next, ...args) => followedBy(true, next, args),
-    submit: () => submission(submit),
+    submit: () => Object.assign(submission(submit), { stream: undefined }),
   };
   plans.set(built, { client, submitting: submittingAs(options.name) });
   return built;

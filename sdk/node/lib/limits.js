@@ -86,7 +86,7 @@ class Limit {
 
   /**
    * Replaces a function's `Limit` by its name, and returns its declaration as `shared_limit`.
-   * @param {api.TaskSettings} settings
+   * @param {api.TaskSettings | api.BatchSettings} settings
    */
   static split(settings) {
     const { limit } = settings;

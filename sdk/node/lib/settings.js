@@ -2,7 +2,7 @@
 
 const options = require("./options.js");
 
-/** @import { TaskSettings } from "./api.js" */
+/** @import { BatchSettings, TaskSettings } from "./api.js" */
 
 exports.SETTINGS = {
   retries: options.COUNT,
@@ -39,7 +39,7 @@ exports.SETTINGS = {
   revision: options.oneOf(["latest", "pinned"]),
 };
 
-/** The fields of PutCode, without `limits`. @param {TaskSettings} given */
+/** The fields of PutCode, without `limits`. @param {TaskSettings | BatchSettings} given */
 exports.codeFields = (given) => ({
   retries: given.retries,
   retry_delay_ms: given.retryDelayMs,
@@ -66,7 +66,7 @@ exports.codeFields = (given) => ({
   revision_policy: given.revision,
 });
 
-/** The fields of `limits`. @param {TaskSettings} given */
+/** The fields of `limits`. @param {TaskSettings | BatchSettings} given */
 exports.limitFields = (given) => ({
   key_concurrency: given.keyConcurrency,
   rate: given.rate,

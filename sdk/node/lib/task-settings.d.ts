@@ -68,11 +68,10 @@ export interface TaskSettings {
   /** Tasks that one instance runs at once, in one slot and without isolation. From 1 to 1,000.
    * Default: 1, or a worker's --threads. */
   instanceConcurrency?: number;
-  /** Tasks with the same key that one call gets as a list. From 1 to 1,000. The function
-   * returns one result for each. Default: one call for each task. */
-  batch?: number;
-  /** How long the oldest task waits for its batch to fill. In milliseconds. Default: 1 second. */
-  batchWaitMs?: number;
+  /** See `BatchSettings`. */
+  batch?: never;
+  /** See `BatchSettings`. */
+  batchWaitMs?: never;
   /** Secrets that tasks get as environment variables. Give their names. They add to the
    * manifest's. */
   secrets?: readonly string[];
@@ -91,4 +90,13 @@ export interface TaskSettings {
   /** With pinned, a task runs the revision that was the newest when it was submitted. Default:
    * latest, the newest when it starts. */
   revision?: "latest" | "pinned";
+}
+
+/** The settings of a function that takes the items of several jobs in one call. */
+export interface BatchSettings extends Omit<TaskSettings, "batch" | "batchWaitMs"> {
+  /** Tasks with the same key that one call gets as a list. From 1 to 1,000. The function
+   * returns one result for each. Default: one call for each task. */
+  batch: number;
+  /** How long the oldest task waits for its batch to fill. In milliseconds. Default: 1 second. */
+  batchWaitMs?: number;
 }

@@ -14,11 +14,12 @@ const { imported } = require("./unregistered.js");
 const { handleEvent, isLambdaContext } = require("./worker.js");
 
 /** @import * as api from "./api.js" */
+/** @typedef {api.TaskSettings | api.BatchSettings} Settings */
 /**
  * @typedef {object} Definition
  * @property {string} name
  * @property {Function} run
- * @property {api.TaskSettings} settings
+ * @property {Settings} settings
  * @property {Error} origin
  * @property {boolean} needsArgument
  */
@@ -85,10 +86,10 @@ const remote = (name, options = {}) => {
   });
 };
 
-/** @param {string} name @param {[Function] | [api.TaskSettings, Function]} rest */
+/** @param {string} name @param {[Function] | [Settings, Function]} rest */
 function task(name, ...rest) {
   expect("The first argument of task(name, settings, function)", name, NAME);
-  /** @type {[api.TaskSettings, Function]} */
+  /** @type {[Settings, Function]} */
   const [settings, run] = rest.length === 1 ? [{}, rest[0]] : rest;
   expect("The last argument of task(name, settings, function)", run, FUNCTION);
   /** @type {Definition} */

@@ -20,9 +20,7 @@ import {
 } from "bessemer";
 import implementation from "../lib/index.js";
 
-// One overload of `task` only reports a mistake, so no implementation has its type.
-implementation satisfies Omit<typeof api, "default" | "task">;
-implementation.task("a", {}, Number) satisfies api.Task<[], unknown>;
+implementation satisfies Omit<typeof api, "default">;
 
 type Same<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -111,6 +109,9 @@ const greet = task("greet", { batch: 9 }, (all: string[]) =>
 typeOf(await greet.invoke("a")).is<{ name: string; message: string }>(true);
 declare const sharedSettings: api.TaskSettings;
 typeOf(await task("plain", sharedSettings, (ids: number[]) => ids).invoke([1])).is<number[]>(true);
+typeOf(await task("untyped", JSON.parse("{}"), (id: number) => id).invoke(1)).is<number>(true);
+const batchSettings = { batch: 9, retries: 1 };
+typeOf(await task("named", batchSettings, (ids: number[]) => ids).invoke(1)).is<number>(true);
 await serve([embed, store]);
 typeOf(current().emit({ token: "a" })).is<void>(true);
 const output = new StreamOutput<string>();
@@ -132,9 +133,13 @@ embed.submit(["a"]);
 // @ts-expect-error: a direct call takes the array
 embed("a");
 // @ts-expect-error: the function takes one item
-task("single", { batch: 9 }, (text: string) => [text]).submit("a");
+task("single", { batch: 9 }, (text: string) => [text]);
 // @ts-expect-error: the function returns one result
-task("total", { batch: 9 }, (texts: string[]) => texts.length).submit("a");
+task("total", { batch: 9 }, (texts: string[]) => texts.length);
+// @ts-expect-error: batchWaitMs needs batch
+task("waiting", { batchWaitMs: 9 }, (texts: string[]) => texts);
+// @ts-expect-error: a group has no stream
+members.submit().stream();
 // @ts-expect-error: the transaction is missing
 outbox.submit(count.prepare());
 // @ts-expect-error: a remote function cannot run here

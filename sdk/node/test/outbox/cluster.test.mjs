@@ -33,7 +33,7 @@ async function insert(body, { id = randomBytes(16).toString("hex"), ...columns }
 }
 
 test("a handle's stream and its URL wait for the row", async () => {
-  const handle = await submit(echo.prepare(1));
+  const handle = await submit(echo.options({ delayMs: 3_600_000 }).prepare(1));
   const [url, first] = await Promise.all([
     handle.streamUrl(),
     handle.stream().next(),
