@@ -25,6 +25,7 @@ CURRENT = "current"
 SEPARATOR = " | "
 # The property of a parameter or key that the user must supply.
 REQUIRED = "required"
+OVERLOAD = re.compile(r"([^#]+)#(\d+)(.*)")
 JSON_TYPES = {
     dict: "object",
     list: "array",
@@ -104,10 +105,39 @@ def breaking_changes(old: set[Fact], current: set[Fact]) -> list[str]:
     return sorted(found)
 
 
+def overloads(facts: set[Fact]) -> dict[str, dict[int, set[Fact]]]:
+    """The facts of each function's overloads by their number, which their names then lack."""
+    found: dict[str, dict[int, set[Fact]]] = {}
+    for name, item in facts:
+        if parts := OVERLOAD.fullmatch(name):
+            numbered = found.setdefault(parts[1], {})
+            numbered.setdefault(int(parts[2]), set()).add((parts[1] + parts[3], item))
+    return found
+
+
+def renumbered(old: set[Fact], current: set[Fact]) -> set[Fact]:
+    """Gives the released overloads their present numbers, if all remain in the same order."""
+    numbers, now = {}, overloads(current)
+    for function, released_forms in overloads(old).items():
+        later, matched = iter(sorted(now.get(function, {}).items())), {}
+        for number, facts in sorted(released_forms.items()):
+            same = (at for at, form in later if not breaking_changes(facts, form))
+            matched[f"{function}#{number}"] = next(same, None)
+        if None not in matched.values():
+            numbers |= matched
+
+    def rename(name: str) -> str:
+        parts = OVERLOAD.fullmatch(name)
+        number = parts and numbers.get(f"{parts[1]}#{parts[2]}")
+        return f"{parts[1]}#{number}{parts[3]}" if parts and number else name
+
+    return {(rename(name), item) for name, item in old}
+
+
 def assert_compatible(file: str, current: set[Fact]) -> None:
     if IS_FREEZING:
         freeze(file, current)
     old = released(file)
     assert old, f"{file} is empty"
-    changes = breaking_changes(old, current)
+    changes = breaking_changes(renumbered(old, current), current)
     assert not changes, "\n".join([f"incompatible with {SNAPSHOT / file}:", *changes])

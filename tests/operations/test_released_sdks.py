@@ -23,6 +23,7 @@ from released_support import (
     assert_compatible,
     breaking_changes,
     json_facts,
+    renumbered,
     unpack,
 )
 from testkit import ClusterTest, Node, bessemer, execute, temporary_directory
@@ -73,6 +74,14 @@ class Interfaces(unittest.TestCase):
 
     def test_node_exports_and_types(self) -> None:
         assert_compatible("node-api.txt", NodeApi(NODE_SDK).facts)
+
+    def test_an_overload_may_be_inserted_but_not_removed_or_reordered(self) -> None:
+        def forms(types: str) -> set[Fact]:
+            return {(f"task#{n}.x", f"accepts {one}") for n, one in enumerate(types, 1)}
+
+        for now, is_broken in ("CADB", False), ("CA", True), ("BA", True):
+            changes = breaking_changes(renumbered(forms("AB"), forms(now)), forms(now))
+            self.assertEqual(bool(changes), is_broken, now)
 
     def test_manifest_keys(self) -> None:
         schema = json.loads(bessemer("deploy", "--schema").stdout)
