@@ -99,6 +99,7 @@ class Stream(WorkTest):
 
     def test_a_full_stream_shows_its_end_and_its_gap(self) -> None:
         (task,) = self.submit("flood", payload='{"args": []}')
+        self.ended(task)
         self.open(f"tasks/{task}")
         self.expect_state("Complete")
         expect(self.output()).to_contain_text("Download the stream to see its earlier output")
