@@ -358,7 +358,9 @@ export interface Deletion {
 export interface StreamOptions extends WaitOptions {
   /** The `cursor` of the last event that you have. Default: start at the first event. */
   after?: string;
-  /** Includes the events of the jobs that this job has submitted, but not those of their children. */
+  /**
+   * Includes the events of the jobs that this job has submitted, but not those of their children.
+   */
   children?: boolean;
 }
 
@@ -857,7 +859,9 @@ export interface OutboxHandle<Handle, R> {
   sent(options?: WaitOptions): Promise<Handle>;
   /** As `sent`, and then waits for the result. */
   result(options?: WaitOptions): Promise<R>;
-  /** As `sent`, and then as `TaskHandle.stream`. A group has no stream, and throws a `TypeError`. */
+  /**
+   * As `sent`, and then as `TaskHandle.stream`. A group has no stream, and throws a `TypeError`.
+   */
   stream<T = unknown>(options?: StreamOptions): AsyncGenerator<StreamEvent<T>, void>;
   /** As `sent`, and then as `TaskHandle.streamUrl`. */
   streamUrl(options?: StreamUrlOptions): Promise<string>;

@@ -1,4 +1,4 @@
-// The rows that earlier attempts left in a journal, read page by page as the function asks for them.
+// The rows that earlier attempts left in a journal, read page by page as they are needed.
 // Invariant: it holds the values of one page and at most HELD_LENGTH_MAX characters of others. A
 // value that was dropped is read again with its page.
 

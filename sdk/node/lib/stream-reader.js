@@ -49,7 +49,11 @@ async function* readStream(id, wait, { after, children }) {
   }
 }
 
-/** @param {string} id @param {api.Client | undefined} client @param {api.StreamUrlOptions} options */
+/**
+ * @param {string} id
+ * @param {api.Client | undefined} client
+ * @param {api.StreamUrlOptions} options
+ */
 async function createStreamUrl(id, client, options) {
   const { ttlMs, children, baseUrl } = check("streamUrl", options, URL_OPTIONS);
   const { path } = await send(client, operations.createStreamUrl(id, { ttl_ms: ttlMs, children }));
@@ -58,7 +62,10 @@ async function createStreamUrl(id, client, options) {
 
 /** @template T */
 class StreamOutput {
-  /** By the job's id. @type {Map<string, { items: { value: T, step?: string }[], hasGap: boolean }>} */
+  /**
+   * By the job's id.
+   * @type {Map<string, { items: { value: T, step?: string }[], hasGap: boolean }>}
+   */
   #jobs = new Map();
   #ownId = "";
 

@@ -30,7 +30,10 @@ class StreamWriter {
   #emitted = 0;
   #isSending = false;
   #sentAtMs = -Infinity;
-  /** Each flush waits until the items before its `offset` are stored. @type {Set<{ offset: number, resolve: () => void }>} */
+  /**
+   * Each flush waits until the items before its `offset` are stored.
+   * @type {Set<{ offset: number, resolve: () => void }>}
+   */
   #flushes = new Set();
   #endPause = () => {};
   #closing = new AbortController();
@@ -138,7 +141,10 @@ class StreamWriter {
 
 /** Only an attempt that has emitted has one. @type {WeakMap<Variables, StreamWriter>} */
 const writers = new WeakMap();
-/** The messages of a queue trigger's task share its stream. @type {WeakMap<Variables, Variables>} */
+/**
+ * The messages of a queue trigger's task share its stream.
+ * @type {WeakMap<Variables, Variables>}
+ */
 const streamOwners = new WeakMap();
 
 /** @param {Variables} variables */

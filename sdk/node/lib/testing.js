@@ -389,7 +389,10 @@ class Eager {
     });
   }
 
-  /** @type {(given: string | undefined, action?: string, body?: Json, trace?: Json) => Promise<Json>} */
+  /**
+   * @type {(given: string | undefined, action?: string, body?: Json, trace?: Json) =>
+   *   Promise<Json>}
+   */
   async group(given, action, body, trace) {
     const name = given ?? body?.name;
     if (!given && !this.groups.has(name)) {
@@ -453,7 +456,10 @@ class Eager {
   }
 }
 
-/** @type {(substitute: Eager, test: (calls: api.Submitted[]) => unknown) => Promise<api.Submitted[]>} */
+/**
+ * @type {(substitute: Eager, test: (calls: api.Submitted[]) => unknown) =>
+ *   Promise<api.Submitted[]>}
+ */
 async function during(substitute, test) {
   expect("The test", test, FUNCTION);
   substitutes.push(substitute);

@@ -37,7 +37,10 @@ const { streamOwners } = require("./stream-writer.js");
  */
 
 const HIDDEN = { enumerable: false };
-/** The variables of each item that a batch's function gets. @type {WeakMap<Variables, Variables[]>} */
+/**
+ * The variables of each item that a batch's function gets.
+ * @type {WeakMap<Variables, Variables[]>}
+ */
 const batches = new WeakMap();
 
 /** @param {any} value */
@@ -124,7 +127,10 @@ function encodeResult({ name, settings }, result, { TRACESTATE, TASK_GROUP }) {
   }
 }
 
-/** A hook must not apply one item's header, such as its tenant, to the others. @param {Variables[]} items */
+/**
+ * A hook must not apply one item's header, such as its tenant, to the others.
+ * @param {Variables[]} items
+ */
 function sharedHeaders(items) {
   const [first, ...others] = items.map((item) => readHeaders(item.TRACESTATE));
   return Object.fromEntries(
@@ -240,7 +246,11 @@ const bodyOf = ({ body, messageAttributes }) =>
     ? Buffer.from(body, "base64")
     : decode(body);
 
-/** Logs the error, and returns its entry of `batchItemFailures`. @param {SqsRecord} record @param {unknown} error */
+/**
+ * Logs the error, and returns its entry of `batchItemFailures`.
+ * @param {SqsRecord} record
+ * @param {unknown} error
+ */
 function messageFailure({ messageId }, error) {
   const { bessemerCause } = Object(error);
   if (bessemerCause === "throttled") {
@@ -255,7 +265,9 @@ function messageFailure({ messageId }, error) {
   return { itemIdentifier: messageId, bessemerRetry, ...cause };
 }
 
-/** @type {(definition: Definition, records: SqsRecord[], variables: Variables) => Promise<unknown>} */
+/**
+ * @type {(definition: Definition, records: SqsRecord[], variables: Variables) => Promise<unknown>}
+ */
 async function handleMessages(definition, records, variables) {
   /** @param {SqsRecord} record */
   const handle = (record) => {
