@@ -250,7 +250,7 @@ class Serving(RustWorkerTest):
         for how, reason in [
             ("twice", "is used twice"),
             ("nested", 'is inside the step "outer"'),
-            ("large", "the limit is 65536"),
+            ("large", "the limit is 1048576"),
             ("long", "366 days"),
             ("empty", "must have 1 to 255 bytes"),
         ]:

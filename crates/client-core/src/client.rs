@@ -83,6 +83,11 @@ impl Client {
         Client { shared: Arc::new(Shared { endpoints, bearer, patience: timeout }) }
     }
 
+    /// Returns the URL of the node that the client uses now.
+    pub fn endpoint(&self) -> String {
+        self.shared.endpoints.current_url()
+    }
+
     /// Returns a handle to a queue. The queue does not have to exist.
     pub fn queue(&self, project: impl Into<String>, name: impl Into<String>) -> Queue {
         let (project, name) = (project.into(), name.into());

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use bessemer_client::latest::TaskState;
 use bessemer_client::tasks::{
-    Context, Failure, Priority, Project, ResultError, Router, Task, TaskHandle, log_layer, serve,
+    BatchResult, BatchTask, Context, EventKind, Failure, Priority, Project, ResultError, Router,
+    StreamError, StreamOutput, Task, TaskHandle, log_layer, serve,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -48,6 +49,15 @@ const DURABLE: Task<(), Value> = Task::new("durable").retries(1).retry_delay(Dur
 const MISUSE: Task<String> = Task::new("misuse").retries(1);
 const PARENT: Task<i64, i64> = Task::new("parent");
 const CONSUME: Task<u32> = Task::new("consume");
+const WRITE: Task<PathBuf> = Task::new("write").retries(1).retry_delay(Duration::ZERO);
+const COUNT: Task<u32> = Task::new("count");
+const DELEGATE: Task<(), String> = Task::new("delegate");
+const ARCHIVE: Task<u8, u32> = Task::new("archive");
+const MEASURE: BatchTask<String, (usize, usize)> = Task::new("measure")
+    .retries(1)
+    .retry_delay(Duration::ZERO)
+    .batch(4)
+    .batch_wait(Duration::from_secs(3600));
 const TUNED: Task<()> = Task::new("tuned")
     .retries(7)
     .retry_delay(Duration::from_millis(1500))
@@ -162,7 +172,7 @@ async fn misuse(cx: Context<Runs>, how: String) -> Result<(), Failure> {
     match how.as_str() {
         "twice" => cx.step("first", async { Ok(()) }).await,
         "nested" => cx.step("outer", cx.sleep("inner", HOUR)).await,
-        "large" => cx.step("large", async { Ok("x".repeat(1 << 16)) }).await.map(drop),
+        "large" => cx.step("large", async { Ok("x".repeat(1 << 20)) }).await.map(drop),
         "long" => cx.sleep("long", 9000 * HOUR).await,
         _ => cx.sleep("", HOUR).await,
     }
@@ -180,6 +190,59 @@ async fn consume(cx: Context<Runs>, number: u32) -> Result<(), Failure> {
     Ok(std::fs::write(format!("consumed-{number}"), cx.original_id())?)
 }
 
+/// Its final text is `Title: one two`, after a retry and a wait that each replace some of it.
+async fn write(cx: Context<Runs>, gate: PathBuf) -> Result<(), Failure> {
+    cx.step("title", async { ["Title", ": "].iter().try_for_each(|part| cx.emit(part)) }).await?;
+    if cx.retry() == 0 {
+        cx.emit("draft")?;
+        appears(&gate).await;
+        cx.emit(" to discard")?;
+        return Err("the first try fails".into());
+    }
+    cx.emit("one")?;
+    cx.sleep("pause", POLL).await?;
+    cx.progress(90, "nearly").await;
+    cx.emit(" two")
+}
+
+async fn delegate(cx: Context<Runs>, (): ()) -> Result<String, Failure> {
+    let child = COUNT.submit(cx.project()?, 3).await?;
+    child.result().await?;
+    cx.emit(&7)?;
+    Ok(child.id().to_owned())
+}
+
+/// It saves `count` steps of 1 MB, reads them in another order after a wait, and returns how many
+/// steps have run in this process.
+async fn archive(cx: Context<Runs>, count: u8) -> Result<u32, Failure> {
+    let is_resumed = cx.attempt() > 1;
+    for position in 0..count {
+        let number = if is_resumed { position * 3 % count } else { position };
+        let expected = (number, "x".repeat(1_000_000));
+        let work = async {
+            cx.state().fetch_add(1, Ordering::Relaxed);
+            Ok(expected.clone())
+        };
+        assert!(cx.step(&format!("page {number}"), work).await? == expected);
+        assert_eq!(cx.step(&format!("note {number}"), async { Ok(number) }).await?, number);
+    }
+    let signal: Option<String> = cx.wait_signal("large", HOUR).await?;
+    assert_eq!(signal.map(|text| text.len()), Some(1_000_000));
+    cx.sleep("pause", POLL).await?;
+    Ok(cx.state().load(Ordering::Relaxed))
+}
+
+/// Each result has the length of the item, and that of its batch.
+async fn measure(cx: Context<Runs>, texts: Vec<String>) -> BatchResult<(usize, usize)> {
+    cx.log(format_args!("got {texts:?}"));
+    let results = texts.iter().zip(cx.items()).map(|(text, item)| match text.as_str() {
+        "" => Err(Failure::permanent("the text is empty").with_kind("Empty")),
+        "flaky" if item.retry == 0 => Err("try again".into()),
+        _ => Ok((text.len(), texts.len())),
+    });
+    Ok(results.collect())
+}
+
 async fn serve_tasks() -> Outcome {
     tracing_subscriber::registry().with(log_layer().with_filter(LevelFilter::INFO)).init();
     let plain = Router::new()
@@ -188,6 +251,7 @@ async fn serve_tasks() -> Outcome {
         .task(LIST, async |_, items| Ok(items.len()))
         .task(RENAME, async |_, user| Ok(User { name: user.name.to_uppercase(), ..user }))
         .task(ECHO, async |_, value| Ok(value))
+        .task(COUNT, async |cx, count| (0..count).try_for_each(|number| cx.emit(&number)))
         .task(TUNED, async |_, ()| Ok(()));
     let router = Router::new()
         .task(FLAKY, flaky)
@@ -199,6 +263,10 @@ async fn serve_tasks() -> Outcome {
         .task(MISUSE, misuse)
         .task(PARENT, parent)
         .task(CONSUME, consume)
+        .task(WRITE, write)
+        .task(DELEGATE, delegate)
+        .task(ARCHIVE, archive)
+        .batch(MEASURE, measure)
         .with_state(Runs::default())
         .merge(plain);
     let shutdown = async {
@@ -283,6 +351,63 @@ async fn check_handles(project: &Project) -> Outcome {
     Ok(())
 }
 
+async fn check_streams(project: &Project) -> Outcome {
+    let counter = COUNT.submit(project, 2500).await?;
+    let (mut stream, mut events) = (counter.stream::<u32>(), Vec::new());
+    while let Some(event) = stream.next().await? {
+        events.push(event);
+    }
+    assert!(events.iter().filter_map(|event| event.value().copied()).eq(0..2500));
+    assert!(matches!(events[2500].kind, EventKind::End { state: TaskState::Complete, .. }));
+    let mut resumed = counter.stream::<String>().after(&events[2498].cursor);
+    assert!(matches!(resumed.next().await, Err(StreamError::Mismatch(_))));
+    assert_eq!(resumed.next().await?.map(|end| end.cursor).as_ref(), Some(&events[2500].cursor));
+    assert_eq!(resumed.next().await?, None);
+
+    let parent = DELEGATE.submit(project, ()).await?;
+    let (mut stream, mut output) = (parent.stream::<u32>().children(), StreamOutput::new());
+    while let Some(event) = stream.next().await? {
+        output.apply(event);
+    }
+    let child = output.child(&parent.result().await?).ok_or("the child has no output")?;
+    assert!(output.values().eq(&[7]) && child.values().eq(&[0, 1, 2]), "{output:?}");
+
+    let missing = COUNT.handle(project, "0".repeat(24)).stream::<u32>().next().await;
+    assert!(matches!(&missing, Err(StreamError::Request(it)) if it.code == "TaskMissing"));
+    let public = parent.stream_url().base_url("https://jobs.example/").await?;
+    assert!(public.starts_with("https://jobs.example/streams/"), "{public}");
+    println!("{}", parent.stream_url().ttl(HOUR).children().await?);
+    Ok(())
+}
+
+/// Prints each event as it arrives, and then the final text.
+async fn follow_writer(project: &Project, gate: &str) -> Outcome {
+    let writer = WRITE.submit(project, gate.into()).await?;
+    let (mut stream, mut output) = (writer.stream::<String>(), StreamOutput::new());
+    while let Some(event) = stream.next().await? {
+        println!("{:?}", event.kind);
+        output.apply(event);
+    }
+    println!("{}", output.text());
+    Ok(())
+}
+
+/// A batch of `measure` starts only when it is full, so the retry waits for three more items.
+async fn check_batches(project: &Project) -> Outcome {
+    let calls = ["a", "", "flaky", "bb"].map(|text| MEASURE.call(text.into()));
+    let handles = project.submit_all(calls).await?;
+    assert_eq!((handles[0].result().await?, handles[3].result().await?), ((1, 4), (2, 4)));
+    assert_eq!(failure(&handles[1]).await, (TaskState::Error, "Empty".into()));
+    let number = Task::<u8>::new("measure").submit(project, 7).await?;
+    let pair = Task::<(u8, u8)>::new("measure").submit(project, (1, 2)).await?;
+    assert_eq!(MEASURE.submit(project, "ccc".into()).await?.result().await?, (3, 2));
+    assert_eq!(handles[2].result().await?, (5, 2));
+    for refused in [number, pair] {
+        assert_eq!(failure(&refused).await, (TaskState::Error, "InvalidArguments".into()));
+    }
+    Ok(())
+}
+
 /// The Python function `arguments` returns the list of its positional arguments.
 async fn check_python(project: &Project) -> Outcome {
     async fn seen<A: Serialize + for<'a> Deserialize<'a>>(to: &Project, args: A) -> Outcome<Value> {
@@ -308,6 +433,9 @@ async fn main() -> Outcome {
         ["neighbors"] => serve_neighbors().await,
         ["handles"] => check_handles(&Project::from_env()?).await,
         ["python"] => check_python(&Project::from_env()?).await,
+        ["streams"] => check_streams(&Project::from_env()?).await,
+        ["write", gate] => follow_writer(&Project::from_env()?, gate).await,
+        ["batches"] => check_batches(&Project::from_env()?).await,
         ["keyed"] => {
             let call = PARENT.call(41).key("acme").idempotency_key("k");
             println!("{}", call.submit(&Project::from_env()?).await?.id());

@@ -10,12 +10,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 use tokio::sync::watch;
 
+use super::eager_store::EagerStore;
+use super::emit::Emitter;
 use super::frames::{Frame, Outbox};
+use super::project::refused;
 use super::steps::Journal;
 use super::{Failure, Project, lock};
 use crate::Error;
 
 const LOG_FRAME_BYTES_MAX: usize = 1 << 20;
+/// The test mode enforces no timeout, and reports the default one.
+const EAGER_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 tokio::task_local! {
     /// The attempt whose function or blocking closure is running.
@@ -46,6 +51,9 @@ pub(super) struct Attempt {
     pub function: String,
     pub deadline: SystemTime,
     pub journal: Journal,
+    pub emitter: Emitter,
+    /// In the test mode, it takes the place of the cluster.
+    pub eager: Option<Arc<EagerStore>>,
     /// It is set once, by the first reason.
     pub stop: watch::Sender<Option<Stop>>,
     /// Each blocking closure holds a receiver until it returns.
@@ -78,17 +86,50 @@ impl Attempt {
             id: event.id.clone(),
             function: metadata["function"].as_str().unwrap_or_default().to_owned(),
             deadline: UNIX_EPOCH.checked_add(deadline).unwrap_or(UNIX_EPOCH),
-            journal: Journal::default(),
-            stop: watch::Sender::new(None),
-            threads: watch::Sender::new(()),
             #[cfg(target_os = "linux")]
             has_leftover_programs: metadata["leftovers"] == "programs",
             at_most_once: metadata["at_most_once"] == true,
-            variables: variables.collect(),
+            ..Attempt::plain(variables.collect(), connection)
+        })
+    }
+
+    pub fn eager(
+        function: &str,
+        variables: HashMap<String, String>,
+        store: Arc<EagerStore>,
+    ) -> Attempt {
+        let why = "A job in the test mode has no cluster. Test it with `bessemer dev`";
+        Attempt {
+            function: function.to_owned(),
+            deadline: SystemTime::now() + EAGER_TIMEOUT,
+            eager: Some(store),
+            project: OnceLock::from(Err(refused("NotConfigured", why))),
+            ..Attempt::plain(variables, Arc::default())
+        }
+    }
+
+    fn plain(variables: HashMap<String, String>, connection: Arc<Connection>) -> Attempt {
+        Attempt {
+            id: String::new(),
+            function: String::new(),
+            deadline: UNIX_EPOCH,
+            journal: Journal::default(),
+            emitter: Emitter::default(),
+            eager: None,
+            stop: watch::Sender::new(None),
+            threads: watch::Sender::new(()),
+            #[cfg(target_os = "linux")]
+            has_leftover_programs: false,
+            at_most_once: false,
+            variables,
             connection,
             project: OnceLock::new(),
             log: Mutex::default(),
-        })
+        }
+    }
+
+    pub fn task_id(&self) -> &str {
+        self.variable("TASK_ID").unwrap_or_default()
     }
 
     pub fn variable(&self, name: &str) -> Option<&str> {
@@ -116,12 +157,23 @@ impl Attempt {
         });
     }
 
+    /// Waits until the attempt has a reason to stop.
+    pub async fn stopped(&self) {
+        // The sender lives as long as `self`, so the wait cannot fail.
+        let _ = self.stop.subscribe().wait_for(Option::is_some).await;
+    }
+
     pub fn stop_reason(&self) -> Option<Stop> {
         self.stop.borrow().clone()
     }
 
     /// Adds to the task's log. It returns `false` if the attempt has already been answered.
     pub fn log(&self, text: &[u8]) -> bool {
+        if self.eager.is_some() {
+            // The test harness captures only what the macros print.
+            eprint!("{}", String::from_utf8_lossy(text));
+            return true;
+        }
         let (mut log, outbox) = (lock(&self.log), &self.connection.outbox);
         if log.is_closed {
             return false;

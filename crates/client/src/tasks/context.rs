@@ -1,4 +1,5 @@
-//! What a task's function knows about its attempt, and can do with it. Steps are in `steps.rs`.
+//! What a task's function knows about its attempt, and can do with it. Steps are in `steps.rs`,
+//! and `emit` is in `emit.rs`.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -6,7 +7,8 @@ use std::{fmt, panic};
 
 use super::attempt::{Attempt, CURRENT};
 use super::mask::masked;
-use super::{Failure, Project, truncated};
+use super::steps::{in_step, running_step};
+use super::{BatchItem, Failure, Project, truncated};
 use crate::{Error, latest};
 
 const PROGRESS_BYTES_MAX: usize = 1024;
@@ -23,6 +25,8 @@ pub struct Context<S = ()> {
     pub(super) attempt: Arc<Attempt>,
     /// It is set if the function was called for a queue's message.
     pub(super) delivery: Option<Delivery>,
+    /// It is set if the function runs a batch.
+    pub(super) items: Option<Arc<[BatchItem]>>,
     pub(super) state: S,
 }
 
@@ -40,7 +44,7 @@ impl<S> Context<S> {
 
     /// Returns the task's id. A retry is a new task, with another id.
     pub fn task_id(&self) -> &str {
-        self.variable("TASK_ID").unwrap_or_default()
+        self.attempt.task_id()
     }
 
     /// Returns an id that is the same in every retry of a task, and in every delivery of a message.
@@ -99,8 +103,13 @@ impl<S> Context<S> {
     }
 
     /// Reports progress, clamped to 100 percent and 1 KiB of text, with secrets masked. A failure
-    /// is only logged.
+    /// is only logged. Readers of the job's stream see it after the items that were emitted before.
     pub async fn progress(&self, percent: u32, message: &str) {
+        // In an outage, the function continues, and the items keep waiting.
+        let _ = tokio::time::timeout(PROGRESS_TIMEOUT, self.attempt.emitter.flush()).await;
+        if let Some(store) = &self.attempt.eager {
+            return store.progress(percent.min(100), truncated(message, PROGRESS_BYTES_MAX));
+        }
         let report = async {
             let project = self.project()?;
             // A secret that the limit cuts could not be recognized afterwards.
@@ -124,6 +133,9 @@ impl<S> Context<S> {
     /// no retry and does not count as a failure. The pause lasts an hour at most, and a failure to
     /// set it is only logged.
     pub async fn back_off(&self, delay: Duration) -> Failure {
+        if self.attempt.eager.is_some() {
+            return Failure::throttled(delay);
+        }
         let pause = async {
             let project = self.project()?;
             let request = latest::BackOffRequest::default()
@@ -149,9 +161,10 @@ impl<S> Context<S> {
         F: FnOnce() -> T + Send + 'static,
     {
         let (attempt, running) = (self.attempt.clone(), self.attempt.threads.subscribe());
+        let step = running_step();
         let thread = tokio::task::spawn_blocking(move || {
             let _running = running;
-            CURRENT.sync_scope(attempt, work)
+            CURRENT.sync_scope(attempt, || in_step(step, work))
         });
         match thread.await.map_err(|error| error.try_into_panic()) {
             Ok(value) => value,

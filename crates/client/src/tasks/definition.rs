@@ -35,18 +35,88 @@ use crate::Error;
 ///   argument. In a batch, a failure affects only its own message.
 /// - The callback of a task group gets the group's summary as its only argument, and not the
 ///   members' results.
-pub struct Task<A, R = ()> {
+///
+/// `K` says whether the function runs one job at a time, or is a [`BatchTask`].
+pub struct Task<A, R = (), K = Single> {
     name: &'static str,
     settings: Settings,
-    types: PhantomData<fn(A) -> R>,
+    /// It is set exactly if `K` is [`Batch`].
+    batch: Option<BatchSettings>,
+    types: PhantomData<fn(A, K) -> R>,
+}
+
+/// A task whose function gets a list of items of the type `I`, and returns an `R` for each.
+///
+/// Each submit takes one item, and is a job with its own id, result, retries and cancellation. The
+/// cluster passes waiting items with the same [key](Call::key) to one call. Concurrency limits and
+/// rates count calls. A queue trigger passes the bodies of its messages.
+///
+/// ```
+/// use std::time::Duration;
+/// use bessemer_client::tasks::{BatchResult, BatchTask, Context, Failure, Router, Task};
+///
+/// const MEASURE: BatchTask<String, usize> =
+///     Task::new("measure").batch(50).batch_wait(Duration::from_secs(2));
+///
+/// async fn measure(_: Context, texts: Vec<String>) -> BatchResult<usize> {
+///     let one = |text: &String| match text.len() {
+///         0 => Err(Failure::permanent("the text is empty")),
+///         length => Ok(length),
+///     };
+///     Ok(texts.iter().map(one).collect())
+/// }
+///
+/// let router: Router = Router::new().batch(MEASURE, measure);
+/// ```
+///
+/// - An item is always one argument, even if `I` is a tuple.
+/// - An item that does not deserialize fails without a retry, and the function runs without it.
+/// - A list of the wrong length fails all items without a retry.
+/// - [`Context::items`](super::Context::items) describes each item. The context's other methods,
+///   the log and the progress are those of the first task. Steps, waits and `emit` fail.
+pub type BatchTask<I, R = ()> = Task<I, R, Batch>;
+
+/// Marks a [`Task`] whose function runs one job in each call.
+#[derive(Debug)]
+pub enum Single {}
+
+/// Marks a [`BatchTask`].
+#[derive(Debug)]
+pub enum Batch {}
+
+#[derive(Clone, Copy)]
+struct BatchSettings {
+    size: u32,
+    wait: Option<Duration>,
 }
 
 impl<A, R> Task<A, R> {
     /// Defines a task with the default settings. Its name must be unique in the project.
     pub const fn new(name: &'static str) -> Task<A, R> {
-        Task { name, settings: Settings::NONE, types: PhantomData }
+        Task { name, settings: Settings::NONE, batch: None, types: PhantomData }
     }
 
+    /// Runs up to `size` jobs in one call of the function, from 1 to 1,000.
+    #[must_use]
+    pub const fn batch(self, size: u32) -> BatchTask<A, R> {
+        let batch = Some(BatchSettings { size, wait: None });
+        Task { name: self.name, settings: self.settings, batch, types: PhantomData }
+    }
+}
+
+impl<I, R> BatchTask<I, R> {
+    /// Starts a batch that is not full once its oldest item has waited this long, which is at most
+    /// 1 hour. The default is 1 second.
+    #[must_use]
+    pub const fn batch_wait(mut self, wait: Duration) -> BatchTask<I, R> {
+        if let Some(batch) = &mut self.batch {
+            batch.wait = Some(wait);
+        }
+        self
+    }
+}
+
+impl<A, R, K> Task<A, R, K> {
     /// Returns the name under which the task is registered.
     pub const fn name(&self) -> &'static str {
         self.name
@@ -56,17 +126,32 @@ impl<A, R> Task<A, R> {
     pub fn handle(&self, project: &Project, id: impl Into<String>) -> TaskHandle<R> {
         TaskHandle::new(project, id.into(), true)
     }
+
+    pub(super) fn batch_size(&self) -> Option<u32> {
+        self.batch.map(|batch| batch.size)
+    }
+
+    pub(super) fn retry_count(&self) -> Option<u32> {
+        self.settings.retries.map(|(count,)| count)
+    }
 }
 
-impl<A: Serialize + DeserializeOwned, R> Task<A, R> {
+impl<A: Serialize + DeserializeOwned, R, K> Task<A, R, K> {
     /// Prepares a call, which can be given options before it is submitted.
     pub fn call(&self, arguments: A) -> Call<R> {
-        Call::new(self.name, payload::encode_arguments(&arguments))
+        Call::new(self.name, self.payload(&arguments))
     }
 
     /// Submits a call without options, and returns when the task is committed.
     pub async fn submit(&self, project: &Project, arguments: A) -> Result<TaskHandle<R>, Error> {
         self.call(arguments).submit(project).await
+    }
+
+    pub(super) fn payload(&self, arguments: &A) -> serde_json::Result<String> {
+        match self.batch {
+            Some(_) => payload::encode_item(arguments),
+            None => payload::encode_arguments(arguments),
+        }
     }
 }
 
@@ -82,11 +167,11 @@ macro_rules! settings {
             const NONE: Settings = Settings { $($key: None,)+ };
         }
 
-        impl<A, R> Task<A, R> {
+        impl<A, R, K> Task<A, R, K> {
             $(
                 $(#[$doc])*
                 #[must_use]
-                pub const fn $key(mut self, $($name: $type),+) -> Task<A, R> {
+                pub const fn $key(mut self, $($name: $type),+) -> Task<A, R, K> {
                     self.settings.$key = Some(($($name,)+));
                     self
                 }
@@ -98,6 +183,10 @@ macro_rules! settings {
                 $(if let Some(($($name,)+)) = self.settings.$key {
                     table.insert(stringify!($key).to_owned(), Value::from($json));
                 })+
+                if let Some(BatchSettings { size, wait }) = self.batch {
+                    table.insert("batch".to_owned(), size.into());
+                    table.extend(wait.map(|it| ("batch_wait".to_owned(), it.as_secs_f64().into())));
+                }
                 table
             }
         }
@@ -163,15 +252,15 @@ fn rate_text(count: u32, period: Duration) -> String {
 }
 
 // A derived implementation would require `A` and `R` to implement the trait too.
-impl<A, R> Clone for Task<A, R> {
-    fn clone(&self) -> Task<A, R> {
+impl<A, R, K> Clone for Task<A, R, K> {
+    fn clone(&self) -> Task<A, R, K> {
         *self
     }
 }
 
-impl<A, R> Copy for Task<A, R> {}
+impl<A, R, K> Copy for Task<A, R, K> {}
 
-impl<A, R> fmt::Debug for Task<A, R> {
+impl<A, R, K> fmt::Debug for Task<A, R, K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let settings = self.settings();
         f.debug_struct("Task").field("name", &self.name).field("settings", &settings).finish()

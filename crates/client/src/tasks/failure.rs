@@ -29,7 +29,7 @@ pub struct Failure {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Retry {
+pub(super) enum Retry {
     AsConfigured,
     Never,
     After(Duration),
@@ -64,6 +64,10 @@ impl Failure {
     /// Returns whether the task fails without a retry.
     pub fn is_permanent(&self) -> bool {
         self.retry == Retry::Never
+    }
+
+    pub(super) fn retry(&self) -> Retry {
+        self.retry
     }
 
     /// Returns a failure that this crate has detected, and that a retry would repeat.

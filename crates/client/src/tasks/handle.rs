@@ -10,14 +10,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::project::{PAUSE, refused};
-use super::{Project, lock, payload};
+use super::{Project, StreamUrl, TaskStream, lock, payload};
 use crate::Error;
 use crate::latest::{self, TaskState};
 
-/// How long a node holds one request for a task's end.
-const POLL: Duration = Duration::from_secs(20);
+/// How long a node holds one request for a task's end, or for its next event.
+pub(super) const POLL: Duration = Duration::from_secs(20);
 /// The timeout of such a request, which includes the time for a failover.
-const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A task that returns `R`, together with its retries. Dropping it does not affect the task.
 pub struct TaskHandle<R> {
@@ -74,6 +74,21 @@ impl<R> TaskHandle<R> {
         }
     }
 
+    /// Returns a reader of the job's stream, which has what all its tries
+    /// [emit](super::Context::emit), and their progress. It sees each stored event once and in
+    /// order, and ends with the job.
+    ///
+    /// Items deserialize as `T`. Use [`serde_json::Value`] if their types differ.
+    pub fn stream<T>(&self) -> TaskStream<T> {
+        TaskStream::new(&self.project, &self.id)
+    }
+
+    /// Creates a short-lived URL at which a browser's `EventSource` reads this job's stream,
+    /// without a token. The URL allows nothing else and cannot be revoked, so treat it as a secret.
+    pub fn stream_url(&self) -> StreamUrl {
+        StreamUrl::new(&self.project, &self.id)
+    }
+
     /// Returns the latest try, with its `state`, `percent` and `message`.
     pub async fn status(&self) -> Result<latest::Task, Error> {
         let mut missing = String::new();
@@ -104,7 +119,7 @@ impl<R> TaskHandle<R> {
         }
     }
 
-    /// Sends up to 64 KiB of JSON to the task's [`wait_signal`](super::Context::wait_signal), which
+    /// Sends up to 1 MiB of JSON to the task's [`wait_signal`](super::Context::wait_signal), which
     /// may come later. The first signal of a name wins. It fails if the last try has ended, or if
     /// the wait has timed out.
     pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<(), Error> {

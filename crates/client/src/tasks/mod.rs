@@ -1,4 +1,5 @@
 //! Background jobs: define a [`Task`], submit it to a [`Project`], and run it with [`serve`].
+//! In tests, [`Eager`] runs it without a cluster.
 //!
 //! ```no_run
 //! use bessemer_client::tasks::{Context, Failure, Project, Router, Task, serve};
@@ -23,11 +24,15 @@
 //! ```
 
 mod attempt;
+mod batch;
 mod call;
 #[cfg(target_os = "linux")]
 mod capture;
 mod context;
 mod definition;
+mod eager;
+mod eager_store;
+mod emit;
 mod failure;
 mod frames;
 mod handle;
@@ -37,12 +42,17 @@ mod payload;
 mod project;
 mod router;
 mod run;
+mod saved_steps;
 mod session;
 mod steps;
+mod stream;
+mod stream_output;
 
+pub use batch::{BatchItem, BatchResult};
 pub use call::Call;
 pub use context::Context;
-pub use definition::{Priority, Task};
+pub use definition::{Batch, BatchTask, Priority, Single, Task};
+pub use eager::{Eager, EagerJob};
 pub use failure::Failure;
 pub use handle::{ResultError, TaskHandle};
 pub use log::LogWriter;
@@ -51,6 +61,8 @@ pub use log::log_layer;
 pub use project::Project;
 pub use router::Router;
 pub use session::{Serve, ServeError, serve};
+pub use stream::{EventKind, StreamError, StreamEvent, StreamUrl, TaskStream};
+pub use stream_output::StreamOutput;
 
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};

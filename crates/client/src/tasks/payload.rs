@@ -26,6 +26,8 @@ enum Shape {
     Unit,
     Tuple(usize),
     Single,
+    /// An item of a batch, which is exactly one argument, whatever its type.
+    Item,
 }
 
 impl Shape {
@@ -63,7 +65,7 @@ impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Shape::Unit => f.write_str("no arguments"),
-            Shape::Single | Shape::Tuple(1) => f.write_str("1 argument"),
+            Shape::Single | Shape::Item | Shape::Tuple(1) => f.write_str("1 argument"),
             Shape::Tuple(length) => write!(f, "{length} arguments"),
         }
     }
@@ -81,17 +83,33 @@ pub(super) fn encode_arguments<A>(arguments: &A) -> serde_json::Result<String>
 where
     A: Serialize + DeserializeOwned,
 {
+    encode(Shape::of::<A>(), arguments)
+}
+
+pub(super) fn encode_item(item: &impl Serialize) -> serde_json::Result<String> {
+    encode(Shape::Item, item)
+}
+
+fn encode(shape: Shape, arguments: &impl Serialize) -> serde_json::Result<String> {
     let json = serde_json::to_string(arguments)?;
-    Ok(match Shape::of::<A>() {
+    Ok(match shape {
         Shape::Unit => r#"{"args":[]}"#.to_owned(),
         Shape::Tuple(_) => format!(r#"{{"args":{json}}}"#),
-        Shape::Single => format!(r#"{{"args":[{json}]}}"#),
+        Shape::Single | Shape::Item => format!(r#"{{"args":[{json}]}}"#),
     })
 }
 
 /// The error is a sentence for the submitter.
 pub(super) fn decode_arguments<A: DeserializeOwned>(input: Input) -> Result<A, String> {
-    let shape = Shape::of::<A>();
+    decode(Shape::of::<A>(), input)
+}
+
+/// The error is a sentence for the submitter.
+pub(super) fn decode_item<I: DeserializeOwned>(input: Input) -> Result<I, String> {
+    decode(Shape::Item, input)
+}
+
+fn decode<A: DeserializeOwned>(shape: Shape, input: Input) -> Result<A, String> {
     let only = match input {
         Input::Payload(payload) if is_call(&payload) => return from_call(shape, payload),
         Input::Payload(payload) if payload["detail-type"] == "Scheduled Event" => {
@@ -128,7 +146,7 @@ fn from_call<A: DeserializeOwned>(shape: Shape, mut call: Value) -> Result<A, St
     };
     match shape {
         _ if kwargs.is_empty() => from_list(shape, args),
-        Shape::Single if args.is_empty() => deserialize(&Value::Object(kwargs)),
+        Shape::Single | Shape::Item if args.is_empty() => deserialize(&Value::Object(kwargs)),
         _ => Err("keyword arguments can only be the fields of a function's single argument. \
                   Pass the arguments by position"
             .to_owned()),
@@ -141,7 +159,7 @@ fn from_list<A: DeserializeOwned>(shape: Shape, mut args: Vec<Value>) -> Result<
     let wrong_count = || format!("expected {shape}, but got {given}");
     match shape {
         Shape::Unit if given == 0 => deserialize(&Value::Null),
-        Shape::Single if given == 1 => deserialize(&args[0]),
+        Shape::Single | Shape::Item if given == 1 => deserialize(&args[0]),
         Shape::Single if given == 0 => deserialize(&Value::Null)
             .or_else(|_| deserialize(&Value::Object(Map::new())))
             .map_err(|_| wrong_count()),

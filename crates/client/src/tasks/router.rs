@@ -9,12 +9,23 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::batch::{self, BatchFunction};
 use super::payload::{self, Input};
-use super::{BoxFuture, Context, Failure, Task};
+use super::run::Outcome;
+use super::{BatchResult, BatchTask, BoxFuture, Context, Failure, Task};
 
-/// A function with its types erased. It returns the result as JSON.
-pub(super) type Handler<S> =
-    Arc<dyn Fn(Context<S>, Input) -> BoxFuture<Result<String, Failure>> + Send + Sync>;
+/// A function with its types erased.
+pub(super) type Function<S, In, Out> =
+    Arc<dyn Fn(Context<S>, In) -> BoxFuture<Result<Out, Failure>> + Send + Sync>;
+
+/// It returns the result as JSON.
+pub(super) type SingleFunction<S> = Function<S, Input, String>;
+
+#[derive(Clone)]
+pub(super) enum Handler<S> {
+    Single(SingleFunction<S>),
+    Batch(BatchFunction<S>),
+}
 
 /// The functions that a program [serves](super::serve).
 ///
@@ -45,29 +56,38 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
     ///
     /// It panics if the router already has a task with that name.
     #[track_caller]
-    pub fn task<A, R, F, Fut>(mut self, task: Task<A, R>, function: F) -> Router<S>
+    pub fn task<A, R, F, Fut>(self, task: Task<A, R>, function: F) -> Router<S>
     where
         A: DeserializeOwned,
         R: Serialize,
         F: Fn(Context<S>, A) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<R, Failure>> + Send + 'static,
     {
-        let (name, place) = (task.name(), Location::caller());
-        let description = json!({
-            "name": name, "settings": task.settings(), "file": place.file(), "line": place.line(),
-        });
-        let handler: Handler<S> = Arc::new(move |context, input| {
+        let name = task.name();
+        let erased: SingleFunction<S> = Arc::new(move |context, input| {
             let call = payload::decode_arguments(input).map(|args| function(context, args));
             Box::pin(async move {
-                let invalid = |why| Failure::fatal("InvalidArguments", format!("{name}: {why}"));
-                let result = call.map_err(invalid)?.await?;
-                // A retry would repeat the function's effects, and fail in the same way.
-                serde_json::to_string(&result)
-                    .map_err(|error| Failure::fatal("InvalidResult", format!("{name}: {error}")))
+                let result = call.map_err(|why| invalid_arguments(name, &why))?.await?;
+                encode_result(name, &result)
             })
         });
-        self.insert(name, Route { description, handler });
-        self
+        self.route(task, Handler::Single(erased))
+    }
+
+    /// Adds the function that runs the batches of `task`.
+    ///
+    /// # Panics
+    ///
+    /// It panics if the router already has a task with that name.
+    #[track_caller]
+    pub fn batch<I, R, F, Fut>(self, task: BatchTask<I, R>, function: F) -> Router<S>
+    where
+        I: DeserializeOwned,
+        R: Serialize,
+        F: Fn(Context<S>, Vec<I>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = BatchResult<R>> + Send + 'static,
+    {
+        self.route(task, Handler::Batch(batch::erase(task.name(), function)))
     }
 
     /// Adds all functions of another router.
@@ -87,14 +107,23 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
     /// so put large data into an [`Arc`].
     pub fn with_state<Next>(self, state: S) -> Router<Next> {
         let provide = |(name, Route { description, handler }): (&'static str, Route<S>)| {
-            let state = state.clone();
-            let handler: Handler<Next> = Arc::new(move |context, input| {
-                let Context { attempt, delivery, .. } = context;
-                handler(Context { attempt, delivery, state: state.clone() }, input)
-            });
+            let handler = match handler {
+                Handler::Single(function) => Handler::Single(bind(function, state.clone())),
+                Handler::Batch(function) => Handler::Batch(bind(function, state.clone())),
+            };
             (name, Route { description, handler })
         };
         Router { routes: self.routes.into_iter().map(provide).collect() }
+    }
+
+    #[track_caller]
+    fn route<A, R, K>(mut self, task: Task<A, R, K>, handler: Handler<S>) -> Router<S> {
+        let (name, place) = (task.name(), Location::caller());
+        let description = json!({
+            "name": name, "settings": task.settings(), "file": place.file(), "line": place.line(),
+        });
+        self.insert(name, Route { description, handler });
+        self
     }
 
     #[track_caller]
@@ -102,6 +131,29 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
         let is_new = self.routes.insert(name, route).is_none();
         assert!(is_new, "The router already has a task named {name:?}");
     }
+}
+
+/// Returns a function that calls `function` with `state`, and ignores the state that it gets.
+fn bind<S, Next, In, Out>(function: Function<S, In, Out>, state: S) -> Function<Next, In, Out>
+where
+    S: Clone + Send + Sync + 'static,
+    In: 'static,
+    Out: 'static,
+{
+    Arc::new(move |context, input| {
+        let Context { attempt, delivery, items, .. } = context;
+        function(Context { attempt, delivery, items, state: state.clone() }, input)
+    })
+}
+
+pub(super) fn invalid_arguments(name: &str, why: &str) -> Failure {
+    Failure::fatal("InvalidArguments", format!("{name}: {why}"))
+}
+
+pub(super) fn encode_result(name: &str, result: &impl Serialize) -> Outcome {
+    // A retry would repeat the function's effects, and fail in the same way.
+    serde_json::to_string(result)
+        .map_err(|error| Failure::fatal("InvalidResult", format!("{name}: {error}")))
 }
 
 impl Router {

@@ -4,7 +4,7 @@
 //! Invariant: no step is running while a wait begins, because the cluster refuses to save a step
 //! once the attempt has an open wait.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -19,36 +19,41 @@ use tokio::sync::{OnceCell, RwLock};
 use tokio::time::Instant;
 
 use super::attempt::Stop;
+use super::saved_steps::{ROUND_TIMEOUT, SavedStep, SavedSteps};
 use super::{Context, Failure, lock, payload};
 use crate::latest::{self, Step, StepKind, StepState};
 
 // These limits of the cluster are checked here, so that a step which cannot be saved does not run.
 const STEPS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
-const VALUE_BYTES_MAX: usize = 64 << 10;
-/// The length of one round of a request. Rounds are repeated for as long as the attempt runs.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
+const VALUE_BYTES_MAX: usize = 1 << 20;
 
 tokio::task_local! {
     /// The name of the step whose future is being polled.
     static RUNNING_STEP: String;
 }
 
+/// Returns the name of the step whose code is running.
+pub(super) fn running_step() -> Option<String> {
+    RUNNING_STEP.try_with(String::clone).ok()
+}
+
+/// Runs `work` on another thread as a part of `step`.
+pub(super) fn in_step<T>(step: Option<String>, work: impl FnOnce() -> T) -> T {
+    match step {
+        Some(name) => RUNNING_STEP.sync_scope(name, work),
+        None => work(),
+    }
+}
+
 /// One attempt's view of the steps and waits of its task and that task's retries.
 #[derive(Default)]
 pub(super) struct Journal {
     /// It is read on first use, so that a task without steps sends no request.
-    saved: OnceCell<Saved>,
+    saved: OnceCell<SavedSteps>,
     names: Mutex<Names>,
     /// Steps share this lock, and a wait holds it alone.
     turn: RwLock<()>,
-}
-
-struct Saved {
-    run: String,
-    steps: HashMap<String, Step>,
-    /// An older cluster refuses a step that has a run time.
-    accepts_run_ms: bool,
 }
 
 #[derive(Default)]
@@ -63,7 +68,7 @@ struct Names {
 struct Claim<'a> {
     names: &'a Mutex<Names>,
     name: &'a str,
-    saved: Option<&'a Step>,
+    saved: Option<&'a SavedStep>,
     is_kept: bool,
 }
 
@@ -80,32 +85,30 @@ impl Drop for Claim<'_> {
 impl<S> Context<S> {
     /// Runs `work` and saves its result, or returns what an earlier attempt or try has saved.
     ///
-    /// The result is always decoded from its JSON, which may have 64 KiB. A failure is not saved.
+    /// The result is always decoded from its JSON, which may have 1 MiB. All results of a job
+    /// may have 32 MiB together. A failure is not saved.
+    ///
     /// Each step of a task needs its own name. Steps may run concurrently, but not inside each
     /// other. `work` runs again if the attempt is lost before the result is saved, so pass
     /// [`Context::step_key`] to services that accept an idempotency key.
     ///
-    /// A step cannot contain a wait, and a queue's message cannot have steps. A misuse, or a result
-    /// that is too large, is a permanent failure with the type `StepError`. Steps are stored as the
-    /// other SDKs store them, and have the same keys.
+    /// A step cannot contain a wait, and neither a queue's message nor a batch can have steps. A
+    /// misuse, or a result that is too large, is a permanent failure with the type `StepError`.
+    /// Steps are stored as the other SDKs store them, and have the same keys.
     pub async fn step<T, F>(&self, name: &str, work: F) -> Result<T, Failure>
     where
         T: Serialize + DeserializeOwned,
         F: Future<Output = Result<T, Failure>>,
     {
-        self.check_use(name)?;
+        self.check_use("step", name)?;
         let _turn = self.attempt.journal.turn.read().await;
         let mut claim = self.claim(name, StepKind::Step).await?;
         let step = match claim.saved {
-            Some(step) => step.clone(),
+            Some(saved) => self.saved().await?.load(&self.attempt, saved).await?,
             None => {
                 let (is_timed, started) = (self.saved().await?.accepts_run_ms, Instant::now());
                 let value = encode(name, RUNNING_STEP.scope(name.to_owned(), work).await?)?;
-                let request = latest::SaveStepRequest::default().with_project(self.project()?.id());
-                let mut request =
-                    request.with_task(self.task_id()).with_name(name).with_value(value);
-                request.run_ms = is_timed.then(|| milliseconds(started.elapsed()));
-                self.write(name, request).await?
+                self.save(name, value, is_timed.then(|| milliseconds(started.elapsed()))).await?
             }
         };
         claim.is_kept = true;
@@ -115,6 +118,7 @@ impl<S> Context<S> {
     /// Returns an idempotency key of 32 hex digits for the step with this name. It is the same in
     /// every attempt and retry, until a fresh retry.
     pub async fn step_key(&self, name: &str) -> Result<String, Failure> {
+        self.refuse_in_batch("StepError", "step_key")?;
         let hash = digest(&SHA256, format!("{}\n{name}", self.saved().await?.run).as_bytes());
         Ok(HEXLOWER.encode(&hash.as_ref()[..16]))
     }
@@ -146,28 +150,55 @@ impl<S> Context<S> {
     }
 
     async fn wait(&self, name: &str, kind: StepKind, timeout: Duration) -> Result<Step, Failure> {
-        self.check_use(name)?;
+        self.check_use(if kind == StepKind::Sleep { "sleep" } else { "wait_signal" }, name)?;
         let mut claim = self.claim(name, kind).await?;
-        let step = match claim.saved.filter(|step| step.state() != StepState::Open) {
-            Some(step) => step.clone(),
+        let step = match claim.saved.filter(|saved| saved.step.state() != StepState::Open) {
+            Some(saved) => self.saved().await?.load(&self.attempt, saved).await?,
             None => {
                 // The other steps of a `join!` go first.
                 tokio::task::yield_now().await;
                 let _turn = self.attempt.journal.turn.write().await;
-                let request = latest::BeginWaitRequest::default()
-                    .with_project(self.project()?.id())
-                    .with_task(self.task_id())
-                    .with_name(name)
-                    .with_kind(kind)
-                    .with_timeout_ms(milliseconds(timeout));
-                self.write(name, request).await?
+                self.begin_wait(name, kind, timeout).await?
             }
         };
         claim.is_kept = true;
         Ok(step)
     }
 
-    fn check_use(&self, name: &str) -> Result<(), Failure> {
+    async fn save(&self, name: &str, value: String, run_ms: Option<u64>) -> Result<Step, Failure> {
+        // A saved step does not run again, so its items must be stored first.
+        self.attempt.emitter.flush().await;
+        if let Some(store) = &self.attempt.eager {
+            return store.save_step(name, value);
+        }
+        let request = latest::SaveStepRequest::default().with_project(self.project()?.id());
+        let mut request = request.with_task(self.task_id()).with_name(name).with_value(value);
+        request.run_ms = run_ms;
+        self.write(name, request).await
+    }
+
+    async fn begin_wait(
+        &self,
+        name: &str,
+        kind: StepKind,
+        timeout: Duration,
+    ) -> Result<Step, Failure> {
+        self.attempt.emitter.flush().await;
+        if let Some(store) = &self.attempt.eager {
+            return store.wait(name, kind);
+        }
+        let request = latest::BeginWaitRequest::default()
+            .with_project(self.project()?.id())
+            .with_task(self.task_id())
+            .with_name(name)
+            .with_kind(kind)
+            .with_timeout_ms(milliseconds(timeout));
+        self.write(name, request).await
+    }
+
+    /// `call` is the name of the method that the function has called.
+    fn check_use(&self, call: &str, name: &str) -> Result<(), Failure> {
+        self.refuse_in_batch("StepError", call)?;
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
             let name = super::truncated(name, NAME_BYTES_MAX);
             return Err(misuse(format!(
@@ -177,37 +208,22 @@ impl<S> Context<S> {
         if self.delivery.is_some() {
             return Err(misuse("A queue's message cannot have steps. Submit a task that has them"));
         }
-        match RUNNING_STEP.try_with(String::clone) {
-            Ok(outer) => Err(misuse(format!("{name:?} is inside the step {outer:?}. Move it out"))),
-            Err(_) => Ok(()),
-        }
-    }
-
-    async fn saved(&self) -> Result<&Saved, Failure> {
-        self.attempt.journal.saved.get_or_try_init(|| self.read_journal()).await
-    }
-
-    async fn read_journal(&self) -> Result<Saved, Failure> {
-        let project = self.project()?;
-        let request = latest::ListStepsRequest::default().with_project(project.id());
-        let mut request = request.with_task(self.task_id());
-        let mut steps = HashMap::new();
-        loop {
-            let page = project.call_through_outages(request.clone(), ROUND_TIMEOUT).await?;
-            steps.extend(page.steps.into_iter().map(|step| (step.name.clone(), step)));
-            match page.next {
-                Some(next) => request.previous = next,
-                None => {
-                    return Ok(Saved { run: page.run, steps, accepts_run_ms: page.accepts_run_ms });
-                }
+        match running_step() {
+            Some(outer) => {
+                Err(misuse(format!("{name:?} is inside the step {outer:?}. Move it out")))
             }
+            None => Ok(()),
         }
+    }
+
+    async fn saved(&self) -> Result<&SavedSteps, Failure> {
+        Ok(self.attempt.journal.saved.get_or_try_init(|| SavedSteps::read(&self.attempt)).await?)
     }
 
     async fn claim<'a>(&'a self, name: &'a str, kind: StepKind) -> Result<Claim<'a>, Failure> {
-        let steps = &self.saved().await?.steps;
+        let steps = self.saved().await?;
         let saved = steps.get(name);
-        if saved.is_some_and(|step| step.kind() != kind) {
+        if saved.is_some_and(|saved| saved.step.kind() != kind) {
             return Err(misuse(format!("{name:?} is saved as another kind of step. Rename it")));
         }
         let mut names = lock(&self.attempt.journal.names);
@@ -216,7 +232,7 @@ impl<S> Context<S> {
                 "The step name {name:?} is used twice. In a loop, add the item's id to it"
             )));
         }
-        if saved.is_none() && steps.len() + names.new_count >= STEPS_MAX {
+        if saved.is_none() && steps.count() + names.new_count >= STEPS_MAX {
             return Err(misuse(format!(
                 "Step {name:?} exceeds the limit of {STEPS_MAX} steps and waits. Continue in a new \
                  task"

@@ -1,5 +1,6 @@
 //! The public API. Calls against a server are tested in `crates/gateway/tests`.
 
+mod eager;
 mod failures;
 mod latest;
 mod latest_declarations;
