@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bessemer_wire_core::operation::Routed;
 use bessemer_wire_core::v1::{
     FollowLogRequest, GetInvocationRequest, GetReferenceRequest, GetTaskGroupRequest,
-    GetTaskRequest, GetTaskResultRequest, Invocation, InvokeCodeRequest, Reference, Task,
-    TaskGroup, TaskResult, TaskState,
+    GetTaskRequest, GetTaskResultRequest, Invocation, InvokeCodeRequest, ReadStreamRequest,
+    ReadStreamResponse, Reference, Task, TaskGroup, TaskResult, TaskState,
 };
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -65,6 +65,22 @@ impl Session {
             if found.settled {
                 return Ok(found);
             }
+        }
+    }
+
+    /// Waits until a job's stream has moved on from `request.after`, or has ended.
+    pub async fn stream_events(
+        &mut self,
+        request: &ReadStreamRequest,
+    ) -> anyhow::Result<ReadStreamResponse> {
+        let request = ReadStreamRequest { wait_ms: WAIT_MS, ..request.clone() };
+        loop {
+            let page = parse::<ReadStreamRequest>(&self.poll(&request, "").await?)?;
+            if page.ended || page.next != request.after {
+                return Ok(page);
+            }
+            // A node that is draining responds at once.
+            tokio::time::sleep(PAUSE).await;
         }
     }
 

@@ -39,8 +39,13 @@ pub fn hint_more(entries: &str, next: Option<&str>) {
 /// Writes `text` and the end of a line. A reader that went away, as `head` does, ends the program
 /// without a word.
 pub fn print(text: impl Display) {
+    print_part(format_args!("{text}\n"));
+}
+
+/// Works like `print`, without the end of a line.
+pub fn print_part(text: impl Display) {
     let mut out = io::stdout().lock();
-    match writeln!(out, "{text}").and_then(|()| out.flush()) {
+    match write!(out, "{text}").and_then(|()| out.flush()) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => process::exit(READER_GONE),
         Err(error) => {

@@ -6,6 +6,7 @@ mod history;
 mod reference;
 mod search;
 mod steps;
+mod stream;
 
 pub(super) use self::actions::{RetryFailed, retry_failed};
 pub(super) use self::search::state_word;
@@ -103,6 +104,18 @@ pub enum TaskCommand {
         #[arg(short, long)]
         follow: bool,
     },
+    /// Follow the output that a job emits, through its retries, and exit with its status.
+    ///
+    /// Strings are written as they arrive, with control characters escaped, and any other item is a
+    /// line of JSON. Progress, gaps and restarts are noted on standard error. After a restart,
+    /// standard output also has the text that was replaced. With --json, each event is one line, in
+    /// which an item's value is JSON text.
+    #[command(after_help = examples(&[
+        "task stream 7461736b0000000000000001",
+        "task stream 7461736b0000000000000001 --children --json",
+        "task stream 7461736b0000000000000001 --browser-url --ttl-secs 60",
+    ]))]
+    Stream(stream::StreamArgs),
     /// Print the result of a task, or else that of its last retry.
     #[command(after_help = examples(&["task result 7461736b0000000000000001"]))]
     Result(Named),
@@ -279,6 +292,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
         }
         TaskCommand::Logs { task, follow: true } => session.follow(&task, write).await?,
         TaskCommand::Logs { task, follow: false } => write(&session.log(&task).await?),
+        TaskCommand::Stream(args) => stream::run(session, args, json).await?,
         TaskCommand::Result(Named { task }) => {
             let result = match session.result(task.clone()).await {
                 Err(error) if code_of(&error) == Exit::NotFound => {

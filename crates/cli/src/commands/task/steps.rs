@@ -19,7 +19,7 @@ pub struct SignalArgs {
     task: String,
     /// Name of the signal.
     name: String,
-    /// JSON value, up to 64 KiB. `-` reads standard input.
+    /// JSON value, up to 1 MiB. `-` reads standard input.
     #[arg(default_value = "null", allow_negative_numbers = true)]
     value: String,
 }
