@@ -63,6 +63,11 @@ impl Default for Quota {
 }
 
 impl Quota {
+    /// What a project gets whose creator sets no limit. `default` is part of the stored format.
+    pub fn of_new_project() -> Quota {
+        Quota { schedules_max: SCHEDULES_CEILING, ..Quota::default() }
+    }
+
     /// The limits that apply at a cluster version. Version 1 has lower, fixed ones for tasks.
     pub fn in_force(self, version: ClusterVersion) -> Quota {
         if version >= ClusterVersion::V5 {

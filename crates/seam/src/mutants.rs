@@ -195,6 +195,8 @@ mutants! {
         "The CPUs, disk and devices that a runner's tasks request count as free." "";
     BatchResultsShifted "batch-results-shifted" "engine/task/batch.rs"
         "Each task of a batch gets the result of the next one." "";
+    SuspendedJobNotSuperseded "suspended-job-not-superseded" "engine/task/supersede.rs"
+        "A job that waits for a signal goes on although a newer job has superseded it." "";
     LostTaskSharesAgain "lost-task-shares-again" "engine/tables/task.rs"
         "A task whose shared instance died joins another shared slot." "";
     UnconfirmedTaskFails "unconfirmed-task-fails" "engine/runner/grace.rs"

@@ -96,7 +96,7 @@ impl Service {
                     return caller.attempt_of(*task).and_then(|_| caller.is_in(project));
                 }
             },
-            WorkCommand::DeleteTask { task } => {
+            WorkCommand::DeleteTask { task } | WorkCommand::CancelForDeletion { task } => {
                 // The member role, which the other actions need, is not enough.
                 caller.check(Erase, project, None, Freshness::Current)?;
                 (&[Erase], Subject::Task(*task))
@@ -246,9 +246,7 @@ impl Service {
             return Err(ServiceError::Forbidden(Denial::Delegation(lacking.clone())));
         }
         self.may_move_by_upload(caller, project, name, settings, upload).await?;
-        let has_destination = settings.scheduling.on_success.is_some()
-            || settings.scheduling.on_failure.is_some()
-            || settings.scheduling.on_abort.is_some();
+        let has_destination = settings.scheduling.hands_over();
         let pool = settings.scheduling.defaults.pool.as_ref();
         if caller.permissions().is_none()
             || (settings.program.secrets.is_empty() && !has_destination && pool.is_none())

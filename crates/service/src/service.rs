@@ -392,15 +392,18 @@ pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) ->
     request
 }
 
-/// A submit has an early id only inside a transaction, and may be repeated outside of one.
+/// A submit has an early id only inside a transaction, and may be repeated outside of one. It may
+/// also be repeated by a caller that cannot check its arguments.
 fn hash_without_early_ids(request: &Request) -> blake3::Hash {
     use bessemer_model::WorkCommand::SubmitTasks;
     match &request.command {
         Command::Work(SubmitTasks { tasks })
-            if tasks.iter().any(|it| it.options.early_id.is_some()) =>
+            if tasks.iter().any(|it| it.options.early_id.is_some() || it.options.is_checked) =>
         {
             let mut tasks = tasks.clone();
-            tasks.iter_mut().for_each(|task| task.options.early_id = None);
+            for task in &mut tasks {
+                (task.options.early_id, task.options.is_checked) = (None, false);
+            }
             let (project, command) =
                 (request.project.clone(), Command::Work(SubmitTasks { tasks }));
             blake3::hash(&encode_request(&Request { project, retry: None, origin: None, command }))

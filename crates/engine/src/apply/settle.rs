@@ -108,6 +108,9 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Stream { number, .. } => {
             return crate::stream::life::delete_chunks(state, timer, *number, budget);
         }
+        Timer::Family { family, .. } => {
+            return crate::task::family::come_due(state, timer, *family, budget);
+        }
         Timer::Journal { number, .. } => {
             return step::journal::delete_steps(state, timer, *number, budget);
         }

@@ -55,6 +55,9 @@ pub(crate) fn apply(
             return task::history::trim(state, project, bytes_max);
         }
         WorkCommand::DeleteTask { task } => return task::delete::apply(state, project, task),
+        WorkCommand::CancelForDeletion { task } => {
+            return task::cancel::for_deletion(state, project, task);
+        }
         WorkCommand::MoveWaitingTasks { code } => code::move_waiting::apply(state, project, &code)?,
         WorkCommand::DeleteCode { code } => return code::delete::apply(state, project, &code),
         WorkCommand::UpdateApplication(update) => {
@@ -83,8 +86,9 @@ pub(crate) fn apply(
         WorkCommand::SetProgress { task, percent, message } => {
             return task::progress::apply(state, project, task, percent, message);
         }
-        WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh } => {
-            task::retry::apply(state, project, task, delay, pool, keeps_due, fresh)?
+        WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh, payload } => {
+            let asked = task::retry::Asked { delay, pool, keeps_due, fresh, payload };
+            task::retry::apply(state, project, task, asked)?
         }
         WorkCommand::Step(command) => crate::step::apply(state, project, *command)?,
         WorkCommand::AppendStream(command) => {

@@ -1,5 +1,6 @@
 //! Verbs of codes, one a file.
 
+pub(crate) mod aliases;
 pub(crate) mod defaults;
 pub(crate) mod delete;
 pub(crate) mod limits;

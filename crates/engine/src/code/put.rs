@@ -24,7 +24,7 @@ use crate::code::defaults;
 use crate::code::delete::forget_revision;
 use crate::code::lookup::{is_needed, pins, revisions_kept};
 use crate::code::policy;
-use crate::code::{limits, move_waiting, unknown, window};
+use crate::code::{aliases, limits, move_waiting, unknown, window};
 use crate::deployment::rollback_revision;
 use crate::fault::{Fault, Refusal};
 use crate::package;
@@ -44,10 +44,7 @@ pub(crate) fn apply(
     upload: &Upload,
 ) -> Result<WorkOutcome, Refusal> {
     let quota = state.quota(&state.project(project)?);
-    let has_destination = settings.scheduling.on_success.is_some()
-        || settings.scheduling.on_failure.is_some()
-        || settings.scheduling.on_abort.is_some();
-    let id = (has_destination || settings.scheduling.defaults.timeout.is_some())
+    let id = (settings.scheduling.hands_over() || settings.scheduling.defaults.timeout.is_some())
         .then(|| project.clone());
     let (project, known) = check(state, project, &name, &settings, upload)?;
     if upload.keeps_package
@@ -86,6 +83,7 @@ fn check(
     settings.scheduling.disconnect_grace.map_or(Ok(()), check_grace)?;
     secrets::check_used(state, number, &settings.program.secrets)?;
     chain::check(state, &project, name, settings)?;
+    aliases::check(name, &settings.scheduling.aliases)?;
     let known = state.named_code(number, name)?;
     policy::check(state, number, known.as_ref(), &upload.policy)?;
     if let Some(package) = settings.program.package

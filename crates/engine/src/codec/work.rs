@@ -66,6 +66,7 @@ const PAUSE_VERSION: u8 = 160;
 const MOVE_WAITING_TASKS: u8 = 80;
 const STEP: u8 = 110;
 const APPEND_STREAM: u8 = 170;
+const CANCEL_FOR_DELETION: u8 = 180;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -180,7 +181,7 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(*percent);
             writer.text(message);
         }
-        WorkCommand::RetryTask { task, delay, pool: _, keeps_due: _, fresh: _ } => {
+        WorkCommand::RetryTask { task, delay, .. } => {
             writer.u8(RETRY_TASK);
             writer.fixed(task.0);
             writer.var(delay.0);
@@ -258,6 +259,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
         WorkCommand::TrimHistory { bytes_max } => {
             writer.u8(TRIM_HISTORY);
             writer.var(*bytes_max);
+        }
+        WorkCommand::CancelForDeletion { task } => {
+            writer.u8(CANCEL_FOR_DELETION);
+            writer.var(task.0);
         }
         WorkCommand::DeleteTask { task } => {
             writer.u8(DELETE_TASK);
@@ -365,7 +370,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         },
         RETRY_TASK => {
             let (task, delay) = (TaskId(reader.fixed()?), Millis(reader.var()?));
-            WorkCommand::RetryTask { task, delay, pool: None, keeps_due: false, fresh: false }
+            WorkCommand::RetryTask { task, delay, pool: None, keeps_due: false, fresh: false, payload: None }
         }
         APPEND_STREAM => WorkCommand::AppendStream(stream::take_command(reader)?.into()),
         STEP => WorkCommand::Step(step::take_command(reader)?.into()),
@@ -410,6 +415,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         }
         LIMIT => WorkCommand::Limit(super::shared_limit::take_command(reader)?.into()),
         TRIM_HISTORY => WorkCommand::TrimHistory { bytes_max: reader.var()? },
+        CANCEL_FOR_DELETION => WorkCommand::CancelForDeletion { task: TaskId(reader.var()?) },
         DELETE_TASK => WorkCommand::DeleteTask { task: TaskId(reader.var()?) },
         REPORT_OUTBOX => WorkCommand::ReportOutbox(super::outbox::take_report(reader)?.into()),
         DRAIN_RUNNER => {

@@ -46,6 +46,8 @@ const NO_RETRIES: u8 = 170;
 const PINNED: u8 = 173;
 const BATCH: u8 = 245;
 const BATCH_WAIT: u8 = 246;
+const ON_CANCEL: u8 = 247;
+const ALIASES: u8 = 248;
 /// Only in a command.
 const LIMITS: u8 = 40;
 const MOVES_WAITING: u8 = 81;
@@ -57,6 +59,7 @@ const TRACE: u8 = 2;
 const RETRY_POOL: u8 = 1;
 const KEEPS_DUE: u8 = 90;
 const FRESH: u8 = 110;
+const PAYLOAD: u8 = 180;
 /// Tags of an application's update.
 const REGISTRATION: u8 = 1;
 const DEPLOYMENT: u8 = 85;
@@ -94,10 +97,11 @@ pub(crate) fn put_command_fields(writer: &mut Writer, command: &WorkCommand) {
         WorkCommand::SetCodeLimits { policy, .. } => {
             policy::put_patch_field(writer, POLICY, policy)
         }
-        WorkCommand::RetryTask { pool, keeps_due, fresh, .. } => {
+        WorkCommand::RetryTask { pool, keeps_due, fresh, payload, .. } => {
             writer.field(RETRY_POOL, pool.as_ref().map(PoolName::as_str), Writer::text);
             writer.flag_field(KEEPS_DUE, *keeps_due);
             writer.flag_field(FRESH, *fresh);
+            writer.field(PAYLOAD, payload.as_deref(), Writer::slice);
         }
         WorkCommand::PutPool { settings, .. } => {
             let project = settings.project_only.as_ref().map(ProjectId::as_str);
@@ -141,10 +145,11 @@ pub(crate) fn take_command_fields(
         WorkCommand::SetCodeLimits { policy, .. } => {
             *policy = policy::take_patch_field(reader, POLICY)?
         }
-        WorkCommand::RetryTask { pool, keeps_due, fresh, .. } => {
+        WorkCommand::RetryTask { pool, keeps_due, fresh, payload, .. } => {
             *pool = reader.field(RETRY_POOL, Reader::text)?.map(PoolName::new);
             *keeps_due = reader.flag_field(KEEPS_DUE)?;
             *fresh = reader.flag_field(FRESH)?;
+            *payload = reader.field(PAYLOAD, Reader::slice)?.map(Vec::from);
         }
         WorkCommand::PutPool { settings, .. } => {
             settings.project_only = reader.field(PROJECT_ONLY, Reader::text)?.map(ProjectId::new);
@@ -247,6 +252,10 @@ pub(crate) fn put_settings_fields(writer: &mut Writer, settings: &CodeSettings) 
     resources::put_program_fields(writer, &settings.program);
     writer.field(BATCH, settings.scheduling.batch.map(u64::from), Writer::var);
     writer.field(BATCH_WAIT, settings.scheduling.batch_wait.map(|wait| wait.0), Writer::var);
+    writer.field(ON_CANCEL, settings.scheduling.on_cancel.as_ref(), put_destination);
+    put_list_field(writer, ALIASES, &settings.scheduling.aliases, |writer, name| {
+        writer.text(name.as_str());
+    });
 }
 
 pub(crate) fn take_settings_fields(
@@ -290,6 +299,9 @@ pub(crate) fn take_settings_fields(
     resources::take_program_fields(reader, &mut settings.program)?;
     settings.scheduling.batch = reader.field(BATCH, Reader::var32)?;
     settings.scheduling.batch_wait = reader.field(BATCH_WAIT, Reader::var)?.map(Millis);
+    settings.scheduling.on_cancel = reader.field(ON_CANCEL, take_destination)?;
+    settings.scheduling.aliases =
+        take_list_field(reader, ALIASES, |reader| reader.text().map(CodeName::new))?;
     Ok(())
 }
 

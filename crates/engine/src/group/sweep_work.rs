@@ -25,7 +25,7 @@ use crate::tables::{
     code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
 };
 use crate::task::life::{delete_payload, take_out};
-use crate::task::{by_message, history, log, once, unique};
+use crate::task::{by_message, family, history, log, once, unique};
 
 /// Rows of a task beside those of its log: itself, payload, list, line or holder, runner, timer, code, who
 /// needs its revision. And with those of a log that neither begins nor ends with a row.
@@ -112,6 +112,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     if row.ended_at.is_none() {
         let mut code = state.code_of(&row)?;
         let held = row.clone();
+        family::leave(state, id, &row);
         take_out(state, &mut code, id, &mut row)?;
         // Newer tasks are swept first, so no successor is left to start.
         unique::release(state, &mut code, id, &mut row)?;

@@ -110,7 +110,7 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
         (Table::Row, [b'H', ..]) | (Table::Index, [b'K', ..]) => Rule::OrderingKeys,
         (Table::Row, [b'd' | b'h', ..]) | (Table::Index, [b'y', ..]) => Rule::Push,
         (Table::Row, [b'C' | b'^' | b'?', ..])
-        | (Table::Index, [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G' | b'[' | b']' | b'}', ..]) => {
+        | (Table::Index, [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G' | b'[' | b']' | b'}' | b'~', ..]) => {
             Rule::Tasks
         }
         (Table::Row, [b'R' | b'<', ..]) | (Table::Index, [b'B' | b'N', ..]) => Rule::TaskKeys,
@@ -157,5 +157,6 @@ fn needs_claim(timer: &Timer) -> bool {
             | Timer::Once { .. }
             | Timer::AdoptHistory { .. }
             | Timer::KeySettings { .. }
+            | Timer::Family { .. }
     )
 }

@@ -45,7 +45,11 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
             checker.require(Rule::Bodies, Table::Body, &task::result_key(id));
         }
         if let Some(entry) = once::key_of(&row) {
-            checker.require_value(Rule::UniqueTasks, Table::Row, &entry, &id.0.to_be_bytes());
+            checker.require_value(Rule::UniqueTasks, Table::Row, &entry, &once::value_of(id, &row));
+        }
+        let listed = crate::task::family::key_of(id, &row).filter(|_| row.ended_at.is_none());
+        for entry in listed.into_iter().chain(crate::task::unfit::key_of(id, &row)) {
+            checker.require(Rule::Tasks, Table::Index, &entry);
         }
         for early in &row.flow.early_ids {
             let entry = early_id::key(row.project, *early);

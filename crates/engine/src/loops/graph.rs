@@ -70,8 +70,8 @@ impl Outputs {
 
     pub fn of_code(settings: &CodeSettings) -> Outputs {
         let success = settings.scheduling.on_success.iter().map(|to| (Via::Choice, Step::of(to)));
-        let failure =
-            settings.scheduling.on_failure.iter().map(|to| (Via::OnFailure, Step::of(to)));
+        let hooks = settings.scheduling.on_failure.iter().chain(&settings.scheduling.on_cancel);
+        let failure = hooks.map(|to| (Via::OnFailure, Step::of(to)));
         let abort =
             settings.scheduling.on_abort.iter().map(|code| (Via::Copy, Step::Code(code.clone())));
         Outputs(success.chain(failure).chain(abort).collect())

@@ -46,6 +46,7 @@ pub mod read_task_groups;
 pub mod read_task_search;
 pub mod read_traces;
 pub mod read_trigger;
+pub mod read_unfit;
 pub mod read_versions;
 pub mod read_waiting;
 pub mod read_warm;

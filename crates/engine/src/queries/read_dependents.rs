@@ -113,10 +113,8 @@ impl Dependents {
                 if let Some(code) = &one.settings.scheduling.on_abort {
                     self.add(code, "on_abort", one.name.to_string(), Some(one.name.as_str()));
                 }
-                let (success, failure) =
-                    (&one.settings.scheduling.on_success, &one.settings.scheduling.on_failure);
-                for (kind, to) in [("on_success", success), ("on_failure", failure)] {
-                    if let Some(Destination::Code { code, .. }) = to {
+                for (kind, to) in one.settings.scheduling.destinations() {
+                    if let Destination::Code { code, .. } = to {
                         self.add(code, kind, one.name.to_string(), Some(one.name.as_str()));
                     }
                 }

@@ -1,11 +1,12 @@
 //! Reads of what a task was given, and of all that its runner needs.
 
-use bessemer_model::work::{Job, SharedSlot, Terms};
-use bessemer_model::{AttemptId, ClusterVersion, TaskId};
+use bessemer_model::work::{HANDLER_ERROR, Job, SharedSlot, Terms, failure};
+use bessemer_model::{AttemptId, Attribute, ClusterVersion, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::group::lookup;
+use crate::json;
 use crate::queries::read_pools;
 use crate::queries::read_queues::environment;
 use crate::queries::read_warm::warm_job;
@@ -13,11 +14,38 @@ use crate::queries::read_work::{RevisionView, pinned_image, revision};
 use crate::tables::read;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::task::{self, TaskRow};
+use crate::task::chain;
 use crate::task::input::{self, Input};
 use crate::task_group::identity::original_id;
 
 /// Tells a task that its result may carry a successor.
 const SUCCESSOR_VARIABLE: &str = "BESSEMER_SUCCESSOR";
+/// Tells the task of an `on_failure` or `on_cancel` how its job has ended.
+const ENDED_VARIABLE: &str = "BESSEMER_ENDED";
+
+/// The value of `ENDED_VARIABLE`, from the attributes of the handover.
+fn ended_job(attributes: &[Attribute]) -> Option<String> {
+    let text = |name: &str| {
+        let found = attributes.iter().find(|it| it.name.strip_prefix(chain::PREFIX) == Some(name));
+        found.map(|it| String::from_utf8_lossy(&it.value)).unwrap_or_default()
+    };
+    let state = match &*text("state") {
+        "error" => "error",
+        "timeout" => "timed_out",
+        "cancelled" => "cancelled",
+        _ => return None,
+    };
+    let message = text("error");
+    let raised = message.strip_prefix(HANDLER_ERROR).and_then(|error| error.split(':').next());
+    Some(json::object([
+        ("task", json::string(&text("task_id"))),
+        ("function", json::string(&text("code"))),
+        ("state", json::string(state)),
+        ("message", json::string(&failure::shown(&message))),
+        ("type", json::string(raised.unwrap_or_default())),
+        ("superseded", (text("superseded") == "true").to_string()),
+    ]))
+}
 
 /// What the task was given; `None` when it is missing.
 pub fn payload(view: &dyn KvRead, id: TaskId) -> Result<Option<Vec<u8>>, Fault> {
@@ -80,6 +108,9 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     let has_successor = settings.program.on_workers && settings.scheduling.on_abort.is_some();
     if has_successor {
         variables.push((SUCCESSOR_VARIABLE.into(), "1".into()));
+    }
+    if settings.program.warm && row.parent.is_some() {
+        variables.extend(ended_job(&attributes).map(|job| (ENDED_VARIABLE.into(), job.into())));
     }
     if let Some(source) = row.only_source() {
         variables.extend(environment(view, source)?);

@@ -135,6 +135,13 @@ pub struct TaskView {
     pub wait: Option<Wait>,
     /// Its run has a journal.
     pub has_steps: bool,
+    /// As in `TaskOptions`.
+    pub supersede: Option<u64>,
+    pub cost: bessemer_model::work::Cost,
+    /// A newer job has cancelled it, or one of its ancestors.
+    pub is_superseded: bool,
+    /// It waits because its arguments did not fit on the last worker. `message` says why.
+    pub is_unfit: bool,
 }
 
 /// What became of a task on one runner. In log time.

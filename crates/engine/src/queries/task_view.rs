@@ -5,6 +5,7 @@ use bessemer_model::work::{End, LostReason, TaskState};
 use bessemer_model::{Millis, TaskId};
 
 use crate::queries::read_work::{AttemptView, TaskView};
+use crate::tables::supersede::Revoked;
 use crate::tables::task::{AttemptRow, TaskRow};
 
 impl TaskView {
@@ -82,6 +83,10 @@ pub(super) fn task_view(id: TaskId, row: TaskRow) -> TaskView {
         trace: row.trace,
         wait: row.flow.steps.wait.filter(|_| is_suspended).map(|wait| *wait),
         has_steps: row.flow.steps.has_journal,
+        supersede: row.flow.supersession.number,
+        cost: row.flow.cost,
+        is_superseded: row.flow.supersession.revoked == Some(Revoked::Superseded),
+        is_unfit: row.flow.outcome.is_unfit,
     }
 }
 

@@ -30,6 +30,8 @@ pub(crate) struct ForTask {
     pub options: TaskOptions,
     pub env: Variables,
     pub parent: Option<TaskId>,
+    /// As `Supersession::family`.
+    pub family: Option<TaskId>,
 }
 
 /// Posts `message`, or creates a task from its body and attributes. After a rejection nothing has
@@ -44,7 +46,7 @@ pub(crate) fn forward(
     let handed = match to {
         Destination::Queue(queue) => to_queue(state, project, queue, message),
         Destination::Code { code, pool } => {
-            let ForTask { label, options, env, parent } = for_task;
+            let ForTask { label, options, env, parent, family } = for_task;
             let task = NewTask {
                 code: code.clone(),
                 payload: message.body,
@@ -57,7 +59,7 @@ pub(crate) fn forward(
                 options,
             };
             let addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
-            to_code(state, project, task, addendum, parent)
+            to_code(state, project, task, addendum, parent, family)
         }
     };
     match handed {
@@ -112,6 +114,7 @@ fn to_code(
     task: NewTask,
     addendum: Addendum,
     parent: Option<TaskId>,
+    family: Option<TaskId>,
 ) -> Result<HandedTo, Refusal> {
     unknown::check_one(state, project, &task.code, task.options.accepts_unknown)?;
     let (number, bytes) = (project.row.number, (task.payload.len() + addendum.len()) as u64);
@@ -123,7 +126,8 @@ fn to_code(
         return Err(Rejection::OverQuota { what: Quotum::PayloadBytes, limit }.into());
     }
     let mut code = unknown::open(state, number, &task.code)?;
-    let new = Fresh { parent, ..addendum.attach(fresh(state, &code, task)?) };
+    let mut new = Fresh { parent, ..addendum.attach(fresh(state, &code, task)?) };
+    new.flow.supersession.family = family;
     let id = begin(state, &mut code, new)?;
     state.save_code(&code)?;
     Ok(HandedTo::Task(id))

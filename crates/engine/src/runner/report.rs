@@ -29,7 +29,7 @@ use crate::tables::task::{AttemptRow, TaskRow};
 use crate::task::life::{counts, finish, lose};
 use crate::task::lost::Loss;
 use crate::task::suspension::suspend;
-use crate::task::{batch, log, successor, throttled};
+use crate::task::{batch, log, successor, throttled, unfit};
 
 pub(crate) fn apply(state: &mut State, reports: Vec<Report>) -> Result<WorkOutcome, Refusal> {
     check(state, &reports)?;
@@ -238,6 +238,7 @@ fn end(
     };
     match ran.cause() {
         Cause::Throttled => throttled::delay(state, code, id, row, ran),
+        Cause::Unfit => unfit::delay(state, code, id, row, ran),
         Cause::Killed if !is_iron(state)? => {
             let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
             // The report of its start may not have arrived, and only starts are counted.

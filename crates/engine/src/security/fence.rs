@@ -12,9 +12,20 @@ use crate::tables::task::TaskRow;
 pub(crate) fn check(state: &State, project: &ProjectId, attempt: AttemptId) -> Result<(), Refusal> {
     let number = state.find_project(project)?.map(|project| project.row.number);
     match state.find_task(attempt.task)? {
-        Some(row) if Some(row.project) == number && is_current(&row, attempt.number) => Ok(()),
+        Some(row)
+            if Some(row.project) == number
+                && is_current(&row, attempt.number)
+                && !is_revoked(&row) =>
+        {
+            Ok(())
+        }
         Some(_) | None => Err(Rejection::AttemptEnded { task: attempt.task }.into()),
     }
+}
+
+/// The token of a batch also serves its other tasks.
+fn is_revoked(row: &TaskRow) -> bool {
+    row.flow.supersession.revoked.is_some() && !row.shares_call()
 }
 
 /// A cancelled attempt stays current until its runner reports that it has stopped.

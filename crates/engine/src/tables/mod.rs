@@ -32,6 +32,7 @@
 //! `task/once.rs` has `+` in `Row`. `refill.rs` has `!` in `Row`. `code.rs` has `?` in `Row`.
 //! `function_history.rs` has `[` in `Row`, and `[`, `]` and `}` in `Index`. `task/once.rs` also has `-`
 //! and `]` in `Row`. `job.rs` has `}` in `Row`. `task/early_id.rs` has `_` in `Row`.
+//! `supersede.rs` has `~f` in `Index`, and `task/unfit.rs` has `~u`.
 //! `limit.rs` has `(`, `)`, `<` and `{` in `Row`.
 
 pub mod activity;
@@ -83,6 +84,7 @@ pub mod source;
 pub mod stats;
 pub mod stream;
 pub mod subscription;
+pub mod supersede;
 pub mod task;
 pub mod task_flow;
 pub mod task_group;

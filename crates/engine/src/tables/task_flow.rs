@@ -3,18 +3,19 @@
 use std::borrow::Cow;
 
 use bessemer_model::work::task_group::GroupLink;
-use bessemer_model::work::{EarlyId, GrantedGrace, RetryHint, Terms};
+use bessemer_model::work::{Cost, EarlyId, GrantedGrace, RetryHint, Terms};
 use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::report::{put_retry_hint, take_retry_hint};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::task_group::{put_link, take_link};
-use crate::codec::task_options::{put_early_id, take_early_id};
+use crate::codec::task_options::{put_cost_field, put_early_id, take_cost_field, take_early_id};
 use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
 use crate::tables::batch::BatchCall;
 use crate::tables::lineage::{Children, ProvenanceRun};
+use crate::tables::supersede::Supersession;
 use crate::tables::task_key;
 use crate::tables::task_outcome::TaskOutcome;
 use crate::tables::task_steps::TaskSteps;
@@ -56,6 +57,9 @@ const STREAM_BYTES: u8 = 244;
 const EARLY_IDS: u8 = 230;
 const EARLY_ID: u8 = 231;
 const CALL: u8 = 245;
+const COST: u8 = 184;
+const IS_CHECKED: u8 = 185;
+const IS_EDITED: u8 = 186;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -119,6 +123,12 @@ pub(crate) struct TaskFlow {
     pub early_ids: Vec<EarlyId>,
     pub outcome: TaskOutcome,
     pub call: Option<Box<BatchCall>>,
+    pub supersession: Supersession,
+    /// As in `TaskOptions`.
+    pub cost: Cost,
+    pub is_checked: bool,
+    /// A manual retry has overwritten its payload.
+    pub is_edited: bool,
 }
 
 /// What the submit of a task asked for, where the row cannot show it before the registration.
@@ -156,6 +166,8 @@ impl TaskFlow {
             early_ids: Vec::new(),
             outcome: self.outcome.for_retry(),
             call: None,
+            supersession: self.supersession.for_retry(),
+            is_edited: false,
             ..self.clone()
         }
     }
@@ -200,6 +212,10 @@ impl TaskFlow {
         writer.field(EARLY_ID, self.early_id.as_ref(), put_early_id);
         self.outcome.put_fields(writer);
         writer.field(CALL, self.call.as_deref(), BatchCall::put);
+        self.supersession.put_fields(writer);
+        put_cost_field(writer, COST, &self.cost);
+        writer.flag_field(IS_CHECKED, self.is_checked);
+        writer.flag_field(IS_EDITED, self.is_edited);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskFlow, DecodeError> {
@@ -250,6 +266,10 @@ impl TaskFlow {
             early_id: reader.field(EARLY_ID, take_early_id)?,
             outcome: TaskOutcome::take_fields(reader)?,
             call: reader.field(CALL, BatchCall::take)?.map(Box::new),
+            supersession: Supersession::take_fields(reader)?,
+            cost: take_cost_field(reader, COST)?,
+            is_checked: reader.flag_field(IS_CHECKED)?,
+            is_edited: reader.flag_field(IS_EDITED)?,
         })
     }
 }

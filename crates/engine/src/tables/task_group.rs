@@ -19,6 +19,7 @@ use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::take_one;
 use crate::fault::DecodeError;
 use crate::tables::journal::Waiter;
+use crate::tables::supersede::Revoked;
 use crate::tables::task::{HandedTo, put_handed_to, take_handed_to};
 use crate::tables::task_group_retry::GroupRetry;
 
@@ -30,6 +31,7 @@ const MANUAL_RETRY: u8 = 90;
 const CALLBACK_ON_SUCCESS: u8 = 1;
 const STARTED_BY: u8 = 105;
 const WAITER: u8 = 110;
+const REVOKED: u8 = 183;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupRow {
@@ -67,6 +69,8 @@ pub struct GroupRow {
     pub started_by: Option<TaskId>,
     pub(crate) waiter: Option<Waiter>,
     pub(crate) callback_options: CallbackOptions,
+    /// It was cancelled with a revoked task, so its pending members are revoked too.
+    pub(crate) revoked: Option<Revoked>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -247,6 +251,7 @@ impl GroupRow {
         writer.field(STARTED_BY, self.started_by.map(|task| task.0), Writer::var);
         writer.field(WAITER, self.waiter, Waiter::put);
         put_callback_options(&mut writer, &self.callback_options);
+        writer.field(REVOKED, self.revoked, Revoked::put);
         writer.finish()
     }
 
@@ -285,6 +290,7 @@ impl GroupRow {
             started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
             waiter: reader.field(WAITER, Waiter::take)?,
             callback_options: take_callback_options(&mut reader)?,
+            revoked: reader.field(REVOKED, Revoked::take)?,
         };
         reader.end()?;
         Ok(row)

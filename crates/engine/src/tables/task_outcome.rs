@@ -13,6 +13,8 @@ use crate::tables::task::TaskRow;
 const CAUSE: u8 = 170;
 const REQUESTED_RETRIES: u8 = 171;
 const THROTTLED: u8 = 172;
+const UNFIT_ATTEMPTS: u8 = 173;
+const IS_UNFIT: u8 = 174;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TaskOutcome {
@@ -22,6 +24,10 @@ pub(crate) struct TaskOutcome {
     pub requested_retries: u32,
     /// Set from its first throttled attempt until it reaches a durable wait.
     pub throttled: Option<Throttled>,
+    /// Its attempts that ended with `Cause::Unfit`.
+    pub unfit_attempts: u32,
+    /// Its newest attempt was one of them, and it waits for the next.
+    pub is_unfit: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,7 +47,7 @@ impl TaskRow {
 impl TaskOutcome {
     /// Without what applies to one try only.
     pub fn for_retry(self) -> TaskOutcome {
-        TaskOutcome { cause: None, throttled: None, ..self }
+        TaskOutcome { requested_retries: self.requested_retries, ..TaskOutcome::default() }
     }
 
     pub fn put_fields(self, writer: &mut Writer) {
@@ -51,6 +57,8 @@ impl TaskOutcome {
             writer.var(throttled.since.0);
             writer.var(throttled.attempt.into());
         });
+        writer.number_field(UNFIT_ATTEMPTS, self.unfit_attempts.into(), 0);
+        writer.flag_field(IS_UNFIT, self.is_unfit);
     }
 
     pub fn take_fields(reader: &mut Reader<'_>) -> Result<TaskOutcome, DecodeError> {
@@ -61,6 +69,9 @@ impl TaskOutcome {
             throttled: reader.field(THROTTLED, |reader| {
                 Ok(Throttled { since: Millis(reader.var()?), attempt: reader.var32()? })
             })?,
+            unfit_attempts: u32::try_from(reader.number_field(UNFIT_ATTEMPTS, 0)?)
+                .map_err(|_| reader.malformed())?,
+            is_unfit: reader.flag_field(IS_UNFIT)?,
         })
     }
 }

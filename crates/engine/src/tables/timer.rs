@@ -54,6 +54,7 @@ const SHARED_KEY: u8 = 153;
 const KEY_SETTINGS: u8 = 154;
 const ADOPT_HISTORY: u8 = 160;
 const BATCH: u8 = 175;
+const FAMILY: u8 = 176;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -128,6 +129,8 @@ pub(crate) enum Timer {
     SharedKey { due: Millis, limit: u64, key: Box<str> },
     /// More key settings of a deleted code or shared limit are deleted.
     KeySettings { due: Millis, project: u64, scope: u64 },
+    /// More descendants of a superseded job are cancelled. The value is the key of the first.
+    Family { due: Millis, family: TaskId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -170,6 +173,7 @@ impl Timer {
             | Timer::ReferenceParts { due, .. }
             | Timer::Journal { due, .. }
             | Timer::Stream { due, .. }
+            | Timer::Family { due, .. }
             | Timer::FunctionHistory { due, .. }
             | Timer::Once { due, .. }
             | Timer::AdoptHistory { due, .. }
@@ -211,6 +215,7 @@ impl Timer {
             Timer::ReferenceParts { number, .. } => (REFERENCE_PARTS, *number),
             Timer::Journal { number, .. } => (JOURNAL, *number),
             Timer::Stream { number, .. } => (STREAM, *number),
+            Timer::Family { family, .. } => (FAMILY, family.0),
             Timer::FunctionHistory { project, .. } => (FUNCTION_HISTORY, *project),
             Timer::Once { project, .. } => (ONCE, *project),
             Timer::AdoptHistory { from, .. } => (ADOPT_HISTORY, from.0),
@@ -266,6 +271,7 @@ impl Timer {
             | Timer::ReferenceParts { .. }
             | Timer::Journal { .. }
             | Timer::Stream { .. }
+            | Timer::Family { .. }
             | Timer::Limit { .. }
             | Timer::IndexPackages { .. } => {}
         }
@@ -324,6 +330,7 @@ impl Timer {
             REFERENCE_PARTS => Timer::ReferenceParts { due, number: subject },
             JOURNAL => Timer::Journal { due, number: subject },
             STREAM => Timer::Stream { due, number: subject },
+            FAMILY => Timer::Family { due, family: TaskId(subject) },
             FUNCTION_HISTORY => {
                 Timer::FunctionHistory { due, project: subject, code: CodeId(reader.fixed()?) }
             }

@@ -11,6 +11,7 @@ use crate::fault::Fault;
 use crate::json;
 use crate::reference::link;
 use crate::state::{OpenProject, State};
+use crate::tables::supersede::Revoked;
 use crate::tables::task::{HandedTo, TaskRow};
 use crate::task::life::begin;
 use crate::task::submit::fresh;
@@ -20,6 +21,7 @@ use crate::task::{chain, expiry};
 pub(super) fn reason(row: &TaskRow, ran: &Ran) -> Option<&'static str> {
     Some(match ran.end {
         End::Complete => return None,
+        _ if row.flow.supersession.revoked == Some(Revoked::Deleted) => return None,
         End::Error | End::Cancelled if ran.cause().is_raised() => return None,
         End::Error if row.newest().is_some_and(|attempt| attempt.lost.is_some()) => "lost",
         End::Error => "crash",

@@ -8,7 +8,9 @@ use bessemer_seam::mutants::{self, Mutant};
 use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
+use crate::tables::supersede::Revoked;
 use crate::tables::task::TaskRow;
+use crate::task::family;
 use crate::task::life::finish;
 
 pub(crate) fn apply(
@@ -19,6 +21,31 @@ pub(crate) fn apply(
     let row = check(state, project, task)?;
     change(state, task, row)?;
     Ok(tell())
+}
+
+/// Applies `WorkCommand::CancelForDeletion`.
+pub(crate) fn for_deletion(
+    state: &mut State,
+    project: &ProjectId,
+    task: TaskId,
+) -> Result<Outcome, Refusal> {
+    let row = check(state, project, task)?;
+    revoke(state, task, row, Revoked::Deleted)?;
+    Ok(tell())
+}
+
+/// Cancels an unfinished task for good. A deletion prevails, because it must prevent the hooks.
+pub(crate) fn revoke(
+    state: &mut State,
+    task: TaskId,
+    mut row: TaskRow,
+    why: Revoked,
+) -> Result<(), Fault> {
+    family::leave(state, task, &row);
+    if row.flow.supersession.revoked != Some(Revoked::Deleted) {
+        row.flow.supersession.revoked = Some(why);
+    }
+    change(state, task, row)
 }
 
 fn check(state: &State, project: &ProjectId, task: TaskId) -> Result<TaskRow, Refusal> {

@@ -1,13 +1,15 @@
-//! Chains: a task that ends hands over to its code's `on_success` or `on_failure` destination.
+//! Chains: a task that ends hands over to its code's `on_success`, `on_failure` or `on_cancel`
+//! destination.
 //!
 //! Invariants: the hand-over is in the entry that ends the task, so it happens exactly once; a task
 //! is complete only if its result was handed over.
 
 use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
-use bessemer_model::work::{CodeRef, CodeSettings, End, Ran, TaskOptions};
+use bessemer_model::work::{CodeRef, CodeSettings, End, Ran, TaskOptions, TaskState};
 use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
 
+use crate::apply::work::OpenCode;
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::loops;
@@ -16,12 +18,14 @@ use crate::push::settings::check_destination;
 use crate::queue::forward::{ForTask, explain, forward};
 use crate::state::{OpenProject, State};
 use crate::tables::code::RevisionRow;
+use crate::tables::supersede::Revoked;
 use crate::tables::task::TaskRow;
 use crate::task::input::{self, Input};
 use crate::task::source::{self, Failed, Fate};
+use crate::task::{family, unfit};
 
 /// Starts the names of the attributes that a hand-over adds.
-const PREFIX: &str = "bessemer.";
+pub(crate) const PREFIX: &str = "bessemer.";
 /// Stored in the task's row, so it can change only with the cluster version.
 const TOO_LARGE: &str = "With its attributes, the result exceeds the 1 MiB of a message. Return \
                          less, or hand it to a code package";
@@ -33,12 +37,7 @@ pub(crate) fn check(
     name: &CodeName,
     settings: &CodeSettings,
 ) -> Result<(), Refusal> {
-    settings
-        .scheduling
-        .on_success
-        .iter()
-        .chain(&settings.scheduling.on_failure)
-        .try_for_each(check_destination)?;
+    settings.scheduling.destinations().try_for_each(|(_, to)| check_destination(to))?;
     let outputs = Outputs::of_code(settings);
     let targets = outputs.targets();
     loops::check(state, project, &Step::Code(name.clone()), outputs, targets)?;
@@ -57,17 +56,34 @@ pub(crate) fn check(
 /// error that says why.
 pub(crate) fn hand_over(
     state: &mut State,
-    id: TaskId,
-    row: &mut TaskRow,
+    code: &OpenCode,
+    (id, row): (TaskId, &mut TaskRow),
     ran: &mut Ran,
 ) -> Result<(), Fault> {
-    if !state.is_at_least(ClusterVersion::V2) || ran.end == End::Cancelled || row.again.is_some() {
+    let is_v6 = state.is_at_least(ClusterVersion::V6);
+    let is_cancelled = ran.end == End::Cancelled || row.cancelled && ran.end != End::Complete;
+    if !state.is_at_least(ClusterVersion::V2)
+        || ran.end == End::Cancelled && !is_v6
+        || row.again.is_some()
+        || row.flow.supersession.revoked == Some(Revoked::Deleted)
+    {
         return Ok(());
     }
-    let revision = state.find_revision(row.code, row.revision)?;
+    // A task that has not started would have run the newest revision, or the one of a move.
+    let number = match row.state {
+        TaskState::Delayed { .. } | TaskState::Waiting if is_v6 => match row.flow.is_unpinned {
+            true => code.row.revision,
+            false => code.row.revision_for(row.revision),
+        },
+        _ => row.revision,
+    };
+    let revision = state.find_revision(row.code, number)?;
     let Some(RevisionRow { settings, project: Some(project), .. }) = revision.as_deref() else {
         return Ok(());
     };
+    if ran.end == End::Cancelled && settings.scheduling.on_cancel.is_none() {
+        return Ok(());
+    }
     let project = state.find_project(project)?;
     let Some(mut project) = project.filter(|project| project.row.number == row.project) else {
         return Ok(());
@@ -76,14 +92,17 @@ pub(crate) fn hand_over(
     let fate =
         row.only_source().map(|source| source::fate(state, row, result, source)).transpose()?;
     let fate = fate.flatten().unwrap_or_default();
-    let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message| {
-        let mut options = TaskOptions::default();
+    let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message, is_hook| {
+        // A hook gets the job's own arguments, and must outlive the job's family.
+        let is_checked = is_hook && is_v6 && unfit::has_fit(row);
+        let family = family::passed_on(id, row).filter(|_| !is_hook);
+        let mut options = TaskOptions { is_checked, ..TaskOptions::default() };
         match row.flow.inherits_key {
             true => options.inherited_key = row.flow.key.clone(),
             false => options.key = row.flow.key.clone(),
         }
         let for_task =
-            ForTask { label: row.label.clone(), options, env: Vec::new(), parent: Some(id) };
+            ForTask { label: row.label.clone(), options, env: Vec::new(), parent: Some(id), family };
         let handed = forward(state, &mut project, to, message, for_task)?;
         Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
     };
@@ -98,7 +117,7 @@ pub(crate) fn hand_over(
         let message = labelled(message, (id, row), ("complete", None), &to);
         let is_whole = ran.result.as_ref().is_none_or(|it| it.body.len() == message.body.len());
         let sent = match is_whole || !state.is_at_least(ClusterVersion::V4) {
-            true => send(state, row, &to, message)?.map_err(|rejection| explain(&rejection)),
+            true => send(state, row, &to, message, false)?.map_err(|rejection| explain(&rejection)),
             false => Err(TOO_LARGE.to_owned()),
         };
         if let Err(why) = sent {
@@ -106,14 +125,16 @@ pub(crate) fn hand_over(
             ran.end = End::Error;
         }
     }
-    if let Some(to) =
-        settings.scheduling.on_failure.clone().filter(|_| !row.cancelled && row.retries_left == 0)
-    {
-        let end = if ran.end == End::TimedOut { "timeout" } else { "error" };
+    let (setting, hook, end) = match ran.end {
+        _ if is_cancelled => ("on_cancel", &settings.scheduling.on_cancel, "cancelled"),
+        End::TimedOut => ("on_failure", &settings.scheduling.on_failure, "timeout"),
+        _ => ("on_failure", &settings.scheduling.on_failure, "error"),
+    };
+    if let Some(to) = hook.clone().filter(|_| is_cancelled || !row.cancelled && row.retries_left == 0) {
         for message in exhausted(state, (id, row), ran, &fate)? {
             let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);
-            if let Err(rejection) = send(state, row, &to, message)? {
-                note(&mut ran.message, "on_failure", &explain(&rejection));
+            if let Err(rejection) = send(state, row, &to, message, true)? {
+                note(&mut ran.message, setting, &explain(&rejection));
                 break;
             }
         }
@@ -186,7 +207,10 @@ fn labelled(
     extras.attributes.retain(|attribute| !attribute.name.to_ascii_lowercase().starts_with(PREFIX));
     let (task, code) = (id.to_string(), row.code_name.as_str());
     extras.attributes.extend([own("task_id", &task), own("code", code), own("state", end)]);
-    extras.attributes.extend(error.map(|error| own("error", error)));
+    extras.attributes.extend(error.filter(|it| !it.is_empty() || end != "cancelled").map(|it| own("error", it)));
+    if row.flow.supersession.revoked == Some(Revoked::Superseded) {
+        extras.attributes.push(own("superseded", "true"));
+    }
     // A payload can be larger than a message. It stays readable with its task.
     if matches!(to, Destination::Queue(_)) && body.len() + extras.bytes() > BODY_BYTES_MAX {
         extras.attributes.push(own("payload_omitted", &body.len().to_string()));

@@ -13,7 +13,9 @@ use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::lineage::{Child, Children};
 use crate::tables::task::{self, TaskRow};
+use crate::tables::task_flow::TaskFlow;
 use crate::tables::task_group::GroupRow;
+use crate::task::family;
 use crate::task_group::lookup::with_id;
 
 /// Children of each kind that are listed when they are created.
@@ -23,6 +25,16 @@ const LISTED_MAX: usize = 20;
 /// The task whose token sent the current request.
 pub(crate) fn parent(state: &State) -> Option<TaskId> {
     state.attempt.filter(|_| state.is_at_least(ClusterVersion::V4)).map(|attempt| attempt.task)
+}
+
+/// Makes a new task a child of the task whose token sent the current request. A task may send the
+/// outbox rows of others, so such a row does not join its family.
+pub(crate) fn adopt(state: &State, child: &mut TaskFlow) -> Result<(), Fault> {
+    child.started_by = parent(state);
+    if child.supersession.number.is_none() && !state.is_outbox_row {
+        child.supersession.family = family::of_starter(state, child.started_by)?;
+    }
+    Ok(())
 }
 
 /// Fills in the key of the task whose token sent the current request, unless the request names

@@ -51,7 +51,9 @@ pub(crate) fn disarm(state: &mut State, id: TaskId, row: &TaskRow) {
 
 /// Whether the task must end instead of waiting for a runner.
 pub(super) fn applies(row: &TaskRow) -> bool {
-    row.flow.is_overdue && !row.cancelled && row.attempts.iter().all(|it| it.started_at.is_none())
+    let has_started = row.attempts.iter().any(|attempt| attempt.started_at.is_some())
+        && row.flow.outcome.unfit_attempts < row.attempt();
+    row.flow.is_overdue && !row.cancelled && !has_started
 }
 
 pub(crate) fn has_expired(row: &TaskRow) -> bool {

@@ -35,8 +35,8 @@ use crate::tables::timer::Timer;
 use crate::task::keys::{self, Exit};
 use crate::task::lost::{self, Loss};
 use crate::task::{
-    abort, backoff, by_message, chain, expiry, history, log, once, retry_of, source, spans,
-    suspension, unique,
+    abort, backoff, by_message, cancel, chain, expiry, family, history, log, once, retry_of, source,
+    spans, suspension, unfit, unique,
 };
 
 /// A task on its way in.
@@ -135,6 +135,7 @@ pub(super) fn begin_as(
     need(state, &row, 1)?;
     unique::claim(state, id, &row);
     once::remember(state, id, &row);
+    family::join(state, id, &row);
     stats::before_change(state, project)?;
     let mut usage = state.work_usage(project)?;
     usage.tasks += 1;
@@ -330,6 +331,7 @@ pub(crate) fn hand_out(
     assert_eq!(row.revision, code.row.revision_for(row.revision), "its move was applied");
     let exit = if row.is_follower() { Exit::Removed } else { Exit::Started };
     leave_line(state, code, id, row, exit)?;
+    unfit::clear(state, id, row);
     let revision = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
     if revision != row.revision {
         need(state, row, -1)?;
@@ -475,6 +477,7 @@ pub(crate) fn take_out(
         TaskState::Ended(_) => unreachable!("a task ends once"),
     }
     aim::forget(state, id, row);
+    unfit::clear(state, id, row);
     expiry::disarm(state, id, row);
     need(state, row, -1)
 }
@@ -488,6 +491,10 @@ pub(crate) fn finish(
     mut ran: Ran,
 ) -> Result<(), Fault> {
     stats::before_change(state, row.project)?;
+    if let Some(revoked) = row.flow.supersession.revoked {
+        ran = Ran { took: ran.took, ..cancel::ran(revoked.message()) };
+    }
+    family::leave(state, id, &row);
     backoff::accept_hint(&mut row, &ran);
     if state.is_at_least(ClusterVersion::V6) {
         row.flow.outcome.cause = (ran.end == End::Error).then(|| ran.cause());
@@ -499,7 +506,7 @@ pub(crate) fn finish(
         row.retries_left = 0;
     }
     let aborted = abort::reason(&row, &ran);
-    chain::hand_over(state, id, &mut row, &mut ran)?;
+    chain::hand_over(state, code, (id, &mut row), &mut ran)?;
     if let Some(result) = &ran.result {
         row.flow.has_error = result.is_error(ran.end) && state.is_at_least(ClusterVersion::V4);
         row.result_bytes = Some(result.body.len() as u32);
@@ -602,7 +609,7 @@ pub(crate) fn like(state: &State, id: TaskId, row: &TaskRow) -> Result<Fresh, Fa
 }
 
 pub(crate) fn delete_payload(state: &mut State, id: TaskId, row: &TaskRow) {
-    if row.flow.unique.is_empty() {
+    if row.flow.unique.is_empty() && !row.flow.is_edited {
         state.rows.delete_once(Table::Body, task::payload_key(id));
     } else {
         // It may have been overwritten, and `delete_once` could uncover the earlier value.

@@ -6,12 +6,16 @@
 //! A task that leaves the history early leaves `-` project number, digest of the name and the value
 //! → task id. The digest keeps no personal data. `]` project number, expiry, digest orders these
 //! rows; those of cluster version 5 have a timer instead, and do not count towards the quota.
+//!
+//! The highest `supersede` of a unique value has the same rows. Its value starts with `NUMBERED`, and
+//! the number follows the task id. Its `-` row ends with its expiry.
 
 use bessemer_model::work::NewTask;
 use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::code::aliases;
 use crate::codec::bytes::Writer;
 use crate::fault::Fault;
 use crate::state::State;
@@ -20,32 +24,103 @@ use crate::tables::timer::Timer;
 use crate::tables::usage::WorkUsage;
 use crate::tables::{bytes_key, end_of, number_at, number_key};
 
-fn key(project: u64, code: &CodeName, value: &str) -> Option<Vec<u8>> {
-    (!value.is_empty()).then(|| {
-        let mut writer = Writer::default();
-        writer.text(code.as_str());
-        writer.raw(value.as_bytes());
-        bytes_key(b'+', project, &writer.finish())
-    })
+/// No text contains this byte.
+const NUMBERED: &[u8] = &[0xff];
+
+fn key(project: u64, code: &CodeName, marker: &[u8], value: &str) -> Vec<u8> {
+    let mut writer = Writer::default();
+    writer.text(code.as_str());
+    writer.raw(marker);
+    writer.raw(value.as_bytes());
+    bytes_key(b'+', project, &writer.finish())
 }
 
 pub(crate) fn key_of(row: &TaskRow) -> Option<Vec<u8>> {
-    key(row.project, &row.code_name, &row.flow.once)
+    if row.flow.supersession.is_remembered {
+        return Some(key(row.project, &row.code_name, NUMBERED, &row.flow.unique));
+    }
+    (!row.flow.once.is_empty()).then(|| key(row.project, &row.code_name, &[], &row.flow.once))
 }
 
-/// The task that was submitted with the same value.
-pub(super) fn find(state: &State, project: u64, task: &NewTask) -> Result<Option<TaskId>, Fault> {
-    let Some(key) = key(project, &task.code, &task.options.once) else { return Ok(None) };
-    let mut found = state.rows.get(Table::Row, &key)?;
-    if found.is_none() && state.is_at_least(ClusterVersion::V5) {
-        found = state.rows.get(Table::Row, &spent_key(project, &digest(&key)))?;
+/// What the row under `key_of` holds.
+pub(crate) fn value_of(id: TaskId, row: &TaskRow) -> Vec<u8> {
+    let own = row.flow.supersession;
+    let numbers = [id.0].into_iter().chain(own.number.filter(|_| own.is_remembered));
+    numbers.flat_map(u64::to_be_bytes).collect()
+}
+
+fn get(state: &State, project: u64, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
+    match state.rows.get(Table::Row, key)? {
+        None if state.is_at_least(ClusterVersion::V5) => {
+            Ok(state.rows.get(Table::Row, &spent_key(project, &digest(key)))?)
+        }
+        found => Ok(found),
     }
-    found.map(|bytes| number_at(&bytes, 0).map(TaskId)).transpose()
+}
+
+/// The task that was submitted with the same `once`, or with at least the same `supersede`.
+pub(super) fn find(state: &State, project: u64, task: &NewTask) -> Result<Option<TaskId>, Fault> {
+    let options = &task.options;
+    if let Some((number, unique)) = options.supersede.zip(options.unique.as_ref()) {
+        return find_number(state, project, &task.code, &unique.value, number);
+    }
+    if options.once.is_empty() {
+        return Ok(None);
+    }
+    for name in aliases::names(state, project, &task.code)? {
+        if let Some(found) = get(state, project, &key(project, &name, &[], &options.once))? {
+            return Ok(Some(TaskId(number_at(&found, 0)?)));
+        }
+    }
+    Ok(None)
+}
+
+/// The newest job of a unique value, if its number is at least `number_min`.
+pub(super) fn find_number(
+    state: &State,
+    project: u64,
+    code: &CodeName,
+    value: &str,
+    number_min: u64,
+) -> Result<Option<TaskId>, Fault> {
+    for name in aliases::names(state, project, code)? {
+        if let Some(found) = get(state, project, &key(project, &name, NUMBERED, value))?
+            && number_at(&found, 8)? >= number_min
+        {
+            return Ok(Some(TaskId(number_at(&found, 0)?)));
+        }
+    }
+    Ok(None)
+}
+
+/// Forgets the number of a unique value, and returns the job that had it.
+pub(super) fn forget_number(
+    state: &mut State,
+    project: u64,
+    code: &CodeName,
+    value: &str,
+) -> Result<Option<TaskId>, Fault> {
+    let key = key(project, code, NUMBERED, value);
+    let Some(found) = get(state, project, &key)? else { return Ok(None) };
+    let id = TaskId(number_at(&found, 0)?);
+    if let Some(mut row) = state.find_task(id)? {
+        forget(state, &row);
+        row.flow.supersession.is_remembered = false;
+        state.save_task(id, row);
+        return Ok(Some(id));
+    }
+    let (digest, due) = (digest(&key), Millis(number_at(&found, 16)?));
+    state.rows.delete(Table::Row, spent_key(project, &digest));
+    state.rows.delete(Table::Row, order_key(project, due, &digest));
+    let mut usage = state.work_usage(project)?;
+    usage.jobs.once_values -= 1;
+    state.save_work_usage(project, usage);
+    Ok(Some(id))
 }
 
 pub(super) fn remember(state: &mut State, id: TaskId, row: &TaskRow) {
     if let Some(key) = key_of(row) {
-        state.rows.insert(Table::Row, key, id.0.to_be_bytes().to_vec());
+        state.rows.insert(Table::Row, key, value_of(id, row));
     }
 }
 
@@ -71,6 +146,10 @@ pub(crate) fn order_prefix(project: u64) -> Vec<u8> {
     number_key(b']', project)
 }
 
+fn order_key(project: u64, due: Millis, digest: &[u8; 16]) -> Vec<u8> {
+    [&order_prefix(project)[..], &due.0.to_be_bytes(), digest].concat()
+}
+
 /// Lets the value of a task that is being deleted find its id until `due`. If that exceeds the
 /// project's quota, the value that expires first is forgotten. The caller saves `usage`.
 pub(super) fn keep(
@@ -82,9 +161,12 @@ pub(super) fn keep(
     let is_needed = due > state.target && !mutants::on(Mutant::DeletionForgetsOnce);
     let Some(key) = key_of(row).filter(|_| is_needed) else { return Ok(()) };
     let (project, digest, totals) = (row.project, digest(&key), &mut usage.jobs);
-    state.rows.put(Table::Row, spent_key(project, &digest), id.0.to_be_bytes().to_vec());
-    let order = [&order_prefix(project)[..], &due.0.to_be_bytes(), &digest].concat();
-    state.rows.insert(Table::Row, order, Vec::new());
+    let mut value = value_of(id, row);
+    if row.flow.supersession.is_remembered {
+        value.extend(due.0.to_be_bytes());
+    }
+    state.rows.put(Table::Row, spent_key(project, &digest), value);
+    state.rows.insert(Table::Row, order_key(project, due, &digest), Vec::new());
     totals.once_from = if totals.once_values == 0 { due } else { due.min(totals.once_from) };
     totals.once_values += 1;
     if usage.jobs.once_values > usage.once_values_max() {

@@ -24,21 +24,34 @@ use crate::tables::task::TaskRow;
 use crate::task::history;
 use crate::task::life::{Fresh, like, restart};
 use crate::task::submit::{check_room, tell};
-use crate::task::{backoff, unique};
+use crate::task::{backoff, edit, supersede, unique};
 use crate::task_group::members;
+
+/// The fields of `WorkCommand::RetryTask`.
+pub(crate) struct Asked {
+    pub delay: Millis,
+    pub pool: Option<PoolName>,
+    pub keeps_due: bool,
+    pub fresh: bool,
+    pub payload: Option<Vec<u8>>,
+}
 
 pub(crate) fn apply(
     state: &mut State,
     project: &ProjectId,
     task: TaskId,
-    delay: Millis,
-    pool: Option<PoolName>,
-    keeps_due: bool,
-    fresh: bool,
+    asked: Asked,
 ) -> Result<WorkOutcome, Refusal> {
+    let Asked { mut delay, pool, keeps_due, fresh, payload } = asked;
     let (code, row, quota) = check(state, project, task, delay, pool.as_ref())?;
-    let mut delay = delay;
-    let waiting = unfinished_try(state, task, &row)?;
+    if let Some(winner) = supersede::winner(state, &row)? {
+        return Ok(tell(vec![(winner, true)]));
+    }
+    let mut waiting = unfinished_try(state, task, &row)?;
+    if let Some(payload) = &payload {
+        waiting = waiting.or_else(|| row.ended_at.is_none().then(|| (task, row.clone())));
+        edit::check(state, &row, waiting.as_ref(), payload)?;
+    }
     if let Some((id, found)) = &waiting {
         let is_stopping = found.cancelled && found.flow.steps.has_journal;
         if is_stopping || (fresh && !is_waiting_retry(found)) {
@@ -48,8 +61,18 @@ pub(crate) fn apply(
     if keeps_due {
         delay = delay.max(until_due(state, waiting.as_ref().map_or(&row, |(_, found)| found)));
     }
-    let new = Fresh { delay, ..next_try(state, &code, (task, &row), pool, &quota)? };
+    let mut new = Fresh { delay, ..next_try(state, &code, (task, &row), pool, &quota)? };
     restriction::check(state, row.project, &new.pool)?;
+    if let Some(payload) = payload {
+        edit::replace_payload(&mut new, payload);
+        if let Some((id, found)) = waiting {
+            let edited = edit::overwrite(state, id, found, &new)?;
+            if !is_waiting_retry(&edited) {
+                return Ok(tell(vec![(id, false)]));
+            }
+            waiting = Some((id, edited));
+        }
+    }
     let (again, existed) = change(state, code, (task, row.clone()), waiting, new)?;
     if fresh && !existed {
         begin_run(state, again)?;

@@ -13,7 +13,7 @@ use crate::stats::tasks as stats;
 use crate::step::journal;
 use crate::tables::task::{self, TaskRow};
 use crate::task::life::{self, Fresh};
-use crate::task::{cancel, history, unique};
+use crate::task::{cancel, family, history, unique};
 
 /// The parent that an unfinished task waits for. A successor has a unique value instead.
 pub(crate) fn awaited(row: &TaskRow) -> Option<TaskId> {
@@ -58,6 +58,10 @@ pub(super) fn inherit(state: &State, id: TaskId, new: &mut Fresh) -> Result<Task
     (new.flow.after, new.flow.group) = (Some(id), parent.flow.group.clone());
     new.flow.handles_abort = parent.flow.handles_abort;
     new.flow.started_by = parent.flow.started_by;
+    new.flow.supersession = parent.flow.supersession.for_retry();
+    if new.flow.cost.is_default() {
+        new.flow.cost = parent.flow.cost.clone();
+    }
     new.flow.steps = parent.flow.steps.for_retry();
     if new.flow.key.is_empty() {
         (new.flow.key, new.flow.inherits_key) = (parent.flow.key.clone(), parent.flow.inherits_key);
@@ -97,6 +101,8 @@ pub(super) fn release(
         return Ok(None);
     };
     if parent.cancelled {
+        family::leave(state, id, &row);
+        row.flow.supersession.revoked = parent.flow.supersession.revoked;
         life::finish(state, code, id, row, cancel::ran(""))?;
         return Ok(None);
     }

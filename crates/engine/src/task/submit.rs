@@ -23,9 +23,10 @@ use crate::reference::link;
 use crate::state::State;
 use crate::tables::code::Registration;
 use crate::tables::lineage::Child;
+use crate::tables::supersede::Supersession;
 use crate::tables::task_flow::TaskFlow;
 use crate::task::life::{Fresh, begin};
-use crate::task::{cancel, children, early_id, expiry, keys, once, retry_of, unique};
+use crate::task::{cancel, children, early_id, expiry, keys, once, retry_of, supersede, unique};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -49,7 +50,8 @@ pub(crate) fn apply(
     Ok(tell(each))
 }
 
-/// Gives the project's number and, for each task, the one that its `once` or `retry_of` finds.
+/// Gives the project's number and, for each task, the one that its `once`, `supersede` or
+/// `retry_of` finds.
 fn check(
     state: &State,
     project: &ProjectId,
@@ -66,6 +68,7 @@ fn check(
     for task in tasks {
         check_task(state, task, &quota)?;
         unique::check(task, bounds(state).delay_max)?;
+        supersede::check(task)?;
         check_text(Named::Once, task.options.once.len(), NAME_BYTES_MAX)?;
         let code = state.named_code(project, &task.code)?;
         has_bound |= code.as_ref().is_some_and(|code| code.row.policy.unfinished_max.is_some());
@@ -139,6 +142,7 @@ pub(crate) fn check_options(state: &State, task: &NewTask, quota: &Quota) -> Res
     check_trigger_timeout(task.timeout, quota)?;
     bounds(state).check_delay(task.delay)?;
     expiry::check(task)?;
+    task.options.cost.check().map_err(Rejection::setting)?;
     check_trigger_pool(&task.pool)?;
     keys::check(&task.options.key)?;
     keys::check(&task.options.inherited_key)?;
@@ -150,13 +154,21 @@ fn change(state: &mut State, project: u64, mut task: NewTask) -> Result<(TaskId,
     if let Some(id) = once::find(state, project, &task)? {
         return Ok((id, true));
     }
+    if task.options.supersede.is_some() {
+        // A cancelled task must not supersede another.
+        match link::is_cancelled(state, project, &task.options.reference)? {
+            true => task.options.supersede = None,
+            false => supersede::take_over(state, project, &task)?,
+        }
+    }
+    unique::follow_alias(state, project, &mut task)?;
     let mut code = unknown::open(state, project, &task.code)?;
     let (unique, parent_id) = (task.options.unique.take(), task.options.retry_of);
     if parent_id.is_none() {
         children::inherit_key(state, &mut task.options.inherited_key)?;
     }
     let mut new = fresh(state, &code, task)?;
-    new.flow.started_by = children::parent(state);
+    children::adopt(state, &mut new.flow)?;
     let parent = parent_id.map(|id| retry_of::inherit(state, id, &mut new)).transpose()?;
     if let Some(id) = parent.as_ref().and_then(|parent| parent.again) {
         return Ok((id, true));
@@ -220,6 +232,13 @@ pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fre
         reference: task.options.reference,
         once: task.options.once,
         early_id: task.options.early_id,
+        supersession: Supersession {
+            number: task.options.supersede,
+            is_remembered: task.options.supersede.is_some(),
+            ..Supersession::default()
+        },
+        cost: task.options.cost,
+        is_checked: task.options.is_checked,
         expires_at: task.options.expires.map(|after| state.now().after(after)),
         inherits_pool: is_v3 && task.pool.is_inherited(),
         inherits_timeout: is_v3 && task.timeout.is_inherited(),

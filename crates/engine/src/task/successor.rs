@@ -24,7 +24,9 @@ pub(crate) fn hand_over(
     let (id, number) = (report.task, report.attempt);
     let Event::Ended(ran) = &mut report.event else { return Ok(row) };
     let successor = ran.result.as_mut().and_then(|result| result.successor.take());
-    let is_complete = ran.end == End::Complete && row.flow.steps.wait.is_none();
+    let is_complete = ran.end == End::Complete
+        && row.flow.steps.wait.is_none()
+        && row.flow.supersession.revoked.is_none();
     let Some(task) = successor.filter(|_| is_complete) else { return Ok(row) };
     let code = state.code_of(&row)?;
     if let Some((project, name)) = abort::handler(state, &code, &row)? {

@@ -156,7 +156,7 @@ pub(super) fn ended(state: &mut State, id: TaskId, row: &mut TaskRow) -> Result<
     let Some(wait) = row.flow.steps.wait.take() else { return Ok(()) };
     let step = wait::refresh(state, row.run(id), &wait)?;
     if (step.kind, step.state) == (StepKind::Tasks, StepState::Open) {
-        awaited::cancel(state, row.project, &step.group)?;
+        awaited::cancel(state, row, &step.group)?;
     }
     Ok(())
 }

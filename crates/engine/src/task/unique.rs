@@ -8,10 +8,11 @@ use bessemer_model::limits::{
 };
 use bessemer_model::units::TimeSpan;
 use bessemer_model::work::{NewTask, TaskState, Unique};
-use bessemer_model::{Millis, Rejection, TaskId};
+use bessemer_model::{CodeName, Millis, Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::apply::work::OpenCode;
+use crate::code::aliases;
 use crate::fault::Fault;
 use crate::reference::link;
 use crate::state::State;
@@ -22,7 +23,7 @@ use crate::tables::number_at;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
 use crate::task::life::{self, Fresh};
-use crate::task::{expiry, once};
+use crate::task::{expiry, family, once};
 
 /// Checks the options of a submitted task, whose delay may be up to `limit`.
 pub(crate) fn check(task: &NewTask, limit: Millis) -> Result<(), Rejection> {
@@ -49,6 +50,9 @@ pub(crate) fn check_absent(task: &NewTask) -> Result<(), Rejection> {
     if task.options.has_identity() {
         let why = "Only a task that is submitted directly can have reference, once or retry_of";
         return Err(Rejection::setting(why));
+    }
+    if task.options.supersede.is_some() {
+        return Err(Rejection::setting("Only a task that is submitted directly can have supersede"));
     }
     let why = "Only a submitted task can be unique. For a schedule, set overlap";
     task.options.unique.as_ref().map_or(Ok(()), |_| Err(Rejection::setting(why)))
@@ -84,6 +88,31 @@ pub(crate) fn submit(
     Ok((life::begin(state, code, new)?, false))
 }
 
+/// The newest unfinished task of a function's value.
+pub(super) fn unfinished(
+    state: &State,
+    project: u64,
+    name: &CodeName,
+    value: &str,
+) -> Result<Option<(TaskId, TaskRow)>, Fault> {
+    let Some(code) = state.named_code(project, name)? else { return Ok(None) };
+    newest(state, &code, value)?.map(|id| Ok((id, find(state, id)?))).transpose()
+}
+
+/// Submits a unique task under the name of its function that has an unfinished task of its value.
+pub(super) fn follow_alias(state: &State, project: u64, task: &mut NewTask) -> Result<(), Fault> {
+    let unique = task.options.unique.as_ref().filter(|_| task.options.retry_of.is_none());
+    let Some(Unique { value, .. }) = unique else { return Ok(()) };
+    let names = aliases::names(state, project, &task.code)?;
+    for name in names.iter().filter(|_| names.len() > 1) {
+        if unfinished(state, project, name, value)?.is_some() {
+            task.code = name.clone();
+            break;
+        }
+    }
+    Ok(())
+}
+
 fn newest(state: &State, code: &OpenCode, value: &str) -> Result<Option<TaskId>, Fault> {
     let found = state.rows.get(Table::Row, &task::unique_key(code.id, value))?;
     found.map(|bytes| number_at(&bytes, 0).map(TaskId)).transpose()
@@ -116,6 +145,11 @@ fn replace(
     stream::life::leave(state, id, &row)?;
     // Earlier tries still point to it.
     new.flow.job = row.flow.job;
+    family::leave(state, id, &row);
+    // A job with a lower number must still lose.
+    if row.flow.supersession.number.is_some() && new.flow.once.is_empty() {
+        new.flow.supersession = row.flow.supersession;
+    }
     new.flow.early_ids = std::mem::take(&mut row.flow.early_ids);
     code.row.apply_move(&mut row);
     // Otherwise frequent updates would keep it at the end of its queue.
@@ -135,6 +169,7 @@ fn replace(
         once::forget(state, &row);
         row.flow = new.flow;
         once::remember(state, id, &row);
+        family::join(state, id, &row);
         expiry::arm(state, id, &row);
         state.rows.put(Table::Body, task::payload_key(id), new.payload);
         state.save_task(id, row);

@@ -61,7 +61,7 @@ fn change(
     let mut code = unknown::open(state, project, &task.code)?;
     children::inherit_key(state, &mut task.options.inherited_key)?;
     let mut new = addendum.attach(fresh(state, &code, task)?);
-    new.flow.started_by = children::parent(state);
+    children::adopt(state, &mut new.flow)?;
     let id = begin(state, &mut code, new)?;
     state.save_code(&code)?;
     children::created(state, [Child::Task(id)])?;

@@ -278,6 +278,7 @@ fn begin(state: &mut State, project: &OpenProject, mut new: NewGroup) -> Result<
         started_by: children::parent(state),
         waiter: None,
         callback_options: new.callback_options,
+        revoked: None,
     }))
 }
 

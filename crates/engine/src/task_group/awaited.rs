@@ -15,6 +15,7 @@ use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
 use crate::step::{invalid, wait};
 use crate::tables::journal::{self, JournalRow, Waiter};
+use crate::tables::task::TaskRow;
 use crate::tables::task_group::GroupRow;
 use crate::task_group::lookup::{named, stored, usage_in, with_id};
 
@@ -104,9 +105,12 @@ pub(super) fn ended(state: &mut State, row: &GroupRow) -> Result<(), Fault> {
 }
 
 /// Cancels the group of a cancelled task's open wait.
-pub(crate) fn cancel(state: &mut State, project: u64, name: &str) -> Result<(), Fault> {
-    match named(&state.rows, project, name)? {
-        Some(row) if !row.state.has_ended() => super::cancel::change(state, OpenGroup::of(row)),
+pub(crate) fn cancel(state: &mut State, task: &TaskRow, name: &str) -> Result<(), Fault> {
+    let revoked = task.flow.supersession.revoked;
+    match named(&state.rows, task.project, name)? {
+        Some(row) if !row.state.has_ended() => {
+            super::cancel::change(state, OpenGroup::of(GroupRow { revoked, ..row }))
+        }
         Some(_) | None => Ok(()),
     }
 }

@@ -8,9 +8,11 @@ use super::open::OpenGroup;
 use super::{closed, find, next_step};
 use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
-use crate::tables::task::key;
+use crate::tables::supersede::Revoked;
+use crate::tables::task::{TaskRow, key};
+use crate::tables::task_group::GroupRow;
 use crate::task;
-use crate::task_group::lookup::{MemberQuery, members};
+use crate::task_group::lookup::{MemberQuery, members, with_id};
 
 pub(super) fn apply(
     state: &mut State,
@@ -33,6 +35,17 @@ pub(super) fn change(state: &mut State, mut group: OpenGroup) -> Result<(), Faul
     group.save(state)
 }
 
+/// Cancels the group of a superseded member, so that it creates no callback. A group that another
+/// task has started goes on.
+pub(crate) fn revoke_with(state: &mut State, member: &TaskRow) -> Result<(), Fault> {
+    let Some(link) = &member.flow.group else { return Ok(()) };
+    let Some(row) = with_id(&state.rows, link.id)? else { return Ok(()) };
+    if row.state.has_ended() || row.started_by != member.flow.started_by {
+        return Ok(());
+    }
+    change(state, OpenGroup::of(GroupRow { revoked: Some(Revoked::Superseded), ..row }))
+}
+
 /// Cancels up to `count` pending members, starting at the index `from`. Returns how many.
 pub(super) fn step(
     state: &mut State,
@@ -44,11 +57,15 @@ pub(super) fn step(
     let page = members(&state.rows, &group.row, &query)?;
     let last = page.members.last().filter(|_| page.has_more);
     group.row.step = last.map(|last| next_step(state, last.index + 1));
+    let revoked = group.row.revoked;
     group.save(state)?;
     for id in page.members.iter().map(|member| member.row.task) {
         let missing = || Fault::corrupt("a pending member has no task", key(id));
         let row = state.find_task(id)?.ok_or_else(missing)?;
-        task::cancel::change(state, id, row)?;
+        match revoked {
+            Some(why) => task::cancel::revoke(state, id, row, why)?,
+            None => task::cancel::change(state, id, row)?,
+        }
     }
     Ok(page.members.len())
 }

@@ -30,7 +30,7 @@ pub(super) fn add(
     let mut code = crate::code::unknown::open(state, group.project, &new.task.code)?;
     crate::task::children::inherit_key(state, &mut new.task.options.inherited_key)?;
     let mut task = fresh(state, &code, new.task)?;
-    task.flow.started_by = crate::task::children::parent(state);
+    crate::task::children::adopt(state, &mut task.flow)?;
     task.flow.group =
         Some(Box::new(GroupLink { id, name: group.name.clone(), member: Some(index) }));
     let task = begin(state, &mut code, task)?;

@@ -159,6 +159,7 @@ pub(super) fn change(state: &mut State, source: GroupRow) -> Result<TaskGroupId,
         step: None,
         retry,
         waiter: None,
+        revoked: None,
         ..source
     });
     if !payload.is_empty() {

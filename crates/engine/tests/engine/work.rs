@@ -200,6 +200,7 @@ impl Work {
             32 => WorkCommand::RetryTask {
                 keeps_due: false,
                 fresh: false,
+                payload: None,
                 pool: None,
                 task: self.some(|work| &work.tasks, TaskId(0)),
                 delay: Millis::ZERO,

@@ -162,6 +162,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["again", task, rest @ ..] => WorkCommand::RetryTask {
             keeps_due: rest.contains(&"keep-due"),
             fresh: rest.contains(&"fresh"),
+            payload: rest.iter().find_map(|word| word.strip_prefix("payload=")).map(|it| long(it).into()),
             pool: rest.iter().find_map(|word| word.strip_prefix("pool=")).map(PoolName::new),
             task: TaskId(world.number_of(task)),
             delay: after_word(rest, "after").unwrap_or(Millis::ZERO),

@@ -52,6 +52,8 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
         allow: settings.program.allow.iter().map(ToString::to_string).collect(),
         on_success: settings.scheduling.on_success.map(shown_destination),
         on_failure: settings.scheduling.on_failure.map(shown_destination),
+        on_cancel: settings.scheduling.on_cancel.map(shown_destination),
+        aliases: settings.scheduling.aliases.iter().map(ToString::to_string).collect(),
         warm: settings.program.warm,
         handler: settings.program.handler.into(),
         warm_min: settings.scheduling.warm_min,

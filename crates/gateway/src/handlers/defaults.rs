@@ -22,7 +22,8 @@ impl Context {
 
     /// `show_trigger` for the next steps of a chain.
     pub(super) fn show_destinations(&self, settings: &mut CodeSettings) {
-        for to in [&mut settings.scheduling.on_success, &mut settings.scheduling.on_failure] {
+        let own = &mut settings.scheduling;
+        for to in [&mut own.on_success, &mut own.on_failure, &mut own.on_cancel] {
             if let Some(Destination::Code { code, pool }) = to {
                 self.show_trigger(code, pool, None);
             }

@@ -67,7 +67,7 @@ fn shown(quota: Quota, version: ClusterVersion) -> v1::Quota {
 impl Handler for CreateProjectRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let given = self.id.map(ProjectId::new);
-        let quota = patch(self.quota).apply_to(Quota::default());
+        let quota = patch(self.quota).apply_to(Quota::of_new_project());
         let id = cx.service.create_project(&cx.caller, given, &self.name, quota, cx.key()).await?;
         let quota = Some(shown(quota, cx.service.version_of(&id)));
         Ok(Project { id: id.to_string(), name: Some(self.name), quota, ..Project::default() })

@@ -83,6 +83,8 @@ fn settings(given: v1::CodeSettings, project: &ProjectId) -> Result<CodeSettings
                 .on_failure
                 .map(|given| destination("on_failure", given))
                 .transpose()?,
+            on_cancel: given.on_cancel.map(|given| destination("on_cancel", given)).transpose()?,
+            aliases: given.aliases.into_iter().map(CodeName::new).collect(),
             warm_min: given.warm_min,
             architecture: architecture.transpose().map_err(Refusal::Bad)?,
             at_most_once: given.at_most_once,

@@ -44,7 +44,8 @@ impl Handler for DeleteTaskRequest {
 
 impl Handler for BulkDeleteTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let (ids, action) = (task_ids(cx, &self.tasks).await?, BulkAction::Delete);
+        let ids = task_ids(cx, &self.tasks).await?;
+        let action = BulkAction::Delete { cancels: self.cancel };
         let outcome = cx.service.change_tasks(&cx.caller, &cx.project, ids, &action).await?;
         let kept = outcome.kept.iter();
         Ok(BulkDeleteTasksResponse {

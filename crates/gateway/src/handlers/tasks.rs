@@ -1,5 +1,8 @@
 //! Tasks: submit, look, cancel, run again; where their time went.
 
+use std::collections::BTreeMap;
+
+use bessemer_model::work::Cost;
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{
     CodeRef, End, NewTask, Resource, RetryHint, TaskOptions, TaskState, Unique, failure,
@@ -32,6 +35,7 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
     let unique = Some(unique).filter(|unique| *unique != Unique::default());
     let early_id = (!given.early_id.is_empty()).then(|| given.early_id.parse()).transpose();
     let why = "early_id must be ea and 22 hexadecimal digits in lower case";
+    let limit_costs = BTreeMap::from_iter(given.limit_costs);
     Ok(NewTask {
         code: CodeName::new(given.code),
         payload: given.payload.into(),
@@ -51,6 +55,12 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
             accepts_unknown: given.accept_unknown,
             inherited_key: given.inherited_key.into(),
             early_id: early_id.map_err(|()| Refusal::Bad(why.to_owned()))?,
+            supersede: given.supersede,
+            cost: Cost {
+                amount: given.cost,
+                of_limits: limit_costs.into_iter().map(|(name, cost)| (name.into(), cost)).collect(),
+            },
+            is_checked: given.checked_arguments,
         },
     })
 }
@@ -67,8 +77,14 @@ pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
         label: task.label.into(),
         key: task.options.key.into(),
         expires_ms: task.options.expires.map(|after| after.0),
+        cost: task.options.cost.amount,
+        limit_costs: shown_limit_costs(task.options.cost),
         ..v1::NewTask::default()
     }
+}
+
+fn shown_limit_costs<T: FromIterator<(String, u32)>>(cost: Cost) -> T {
+    cost.of_limits.into_iter().map(|(name, amount)| (name.into(), amount)).collect()
 }
 
 impl Handler for SubmitTasksRequest {
@@ -209,6 +225,11 @@ pub(super) fn task(view: TaskView) -> Task {
         expired: view.has_expired,
         wait: view.wait.map(super::steps::shown_wait),
         has_steps: view.has_steps,
+        supersede: view.supersede,
+        superseded: view.is_superseded,
+        unfit: view.is_unfit,
+        cost: view.cost.amount,
+        limit_costs: shown_limit_costs(view.cost),
         error: None,
         cause: bessemer_remote::shapes::cause_of(view.cause),
         no_retry: view.retry_hint == Some(RetryHint::Never),
@@ -322,6 +343,14 @@ pub(crate) async fn hint(
     if let Some(wait) = &task.wait {
         return Ok(super::steps::wait_hint(task.id, wait));
     }
+    if task.is_unfit {
+        return Ok(format!(
+            "Its arguments do not fit the function: {}. Start a worker whose function accepts them, \
+             or correct them with `bessemer task retry {} --payload JSON`",
+            failure::shown(&task.message).trim_end_matches('.'),
+            task.id
+        ));
+    }
     if let Some(before) = task.after {
         let value = &task.unique;
         return Ok(format!("It starts after task {before}, which has the unique value {value:?}"));
@@ -427,11 +456,16 @@ impl Handler for RetryTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let (task, delay) = (cx.task_id(&self.task).await?, Millis(self.delay_ms));
         let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
+        if let Some(payload) = &self.payload {
+            let (found, _) = cx.service.task(&cx.caller, &cx.project, task, cx.freshness).await?;
+            super::payloads::check(cx, &found.code_name, payload)?;
+        }
         let options = bessemer_service::RetryOptions {
             delay,
             pool,
             keeps_due: self.keep_due,
             fresh: self.fresh,
+            payload: self.payload.map(Into::into),
         };
         let (id, existed) =
             cx.service.retry_task(&cx.caller, &cx.project, task, options, cx.key()).await?;

@@ -237,7 +237,8 @@ pub const TASK_GROUP_PAGE_BYTES: usize = 1 << 20;
 
 // # Schedules
 
-/// Default of the quota `schedules_max`, the number of schedules per project.
+/// The quota `schedules_max` of a stored project that names none. A new project gets
+/// `SCHEDULES_CEILING`.
 ///
 /// Source: ironworker-v2.md section 5.
 pub const SCHEDULES_DEFAULT: u64 = 100;

@@ -11,6 +11,8 @@ pub const HANDLER_ERROR: &str = "handler error: ";
 pub const THROTTLED_DELAY_MIN: Millis = Millis::from_secs(1);
 /// A task fails if it is throttled again this long after the first time.
 pub const THROTTLED_MAX: Millis = Millis::from_secs(3 * 86_400);
+/// A task whose arguments do not fit is offered again after a delay that doubles up to this.
+pub const UNFIT_DELAY_MAX: Millis = Millis::from_secs(60);
 /// The longest delay of the backoff that applies if a function sets no retry delay.
 pub const RETRY_DELAY_MAX_DEFAULT: Millis = Millis::from_secs(600);
 
@@ -34,11 +36,13 @@ pub enum Cause {
     /// The process got SIGKILL from outside its runner, although it had exceeded no limit of its
     /// own. This counts as a lost attempt.
     Killed = 7,
+    /// The handler did not call the function, because the arguments do not fit its signature.
+    Unfit = 8,
 }
 
 impl Cause {
     /// Indexed by their numbers.
-    pub const ALL: [Cause; 8] = [
+    pub const ALL: [Cause; 9] = [
         Cause::Raised,
         Cause::RetryRequested,
         Cause::Throttled,
@@ -47,6 +51,7 @@ impl Cause {
         Cause::StartFailed,
         Cause::Crashed,
         Cause::Killed,
+        Cause::Unfit,
     ];
 
     /// Reads the field `bessemerCause` of a handler's error. A handler can name only its own causes.
@@ -56,6 +61,7 @@ impl Cause {
             "throttled" => Some(Cause::Throttled),
             "wait_timed_out" => Some(Cause::WaitTimedOut),
             "child_failed" => Some(Cause::ChildFailed),
+            "unfit" => Some(Cause::Unfit),
             _ => None,
         }
     }

@@ -13,6 +13,9 @@ use crate::work::resources::{Cpus, DeviceRequest};
 use crate::work::task::Priority;
 use crate::work::volume::Volumes;
 
+/// Other names of one function.
+pub const ALIASES_MAX: usize = 8;
+
 /// Which code is meant. Another one may have the name later, and never the id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CodeRef {
@@ -111,6 +114,11 @@ pub struct Scheduling {
     pub on_success: Option<Destination>,
     /// Gets the payload of each task that fails and is not retried. Needs cluster version 2.
     pub on_failure: Option<Destination>,
+    /// Gets the payload of each job that is cancelled or expires. Needs cluster version 6.
+    pub on_cancel: Option<Destination>,
+    /// Other names of the same function, up to `ALIASES_MAX`. Functions that list each other share
+    /// their `unique`, `once` and `supersede` values. Needs cluster version 6.
+    pub aliases: Vec<CodeName>,
     /// Gets a task for each task that ends for good without a response of its handler. Needs
     /// cluster version 4.
     pub on_abort: Option<CodeName>,
@@ -170,6 +178,21 @@ impl Scheduling {
         self.retries.unwrap_or(0)
     }
 
+    /// The destinations that it has, each with the name of its setting.
+    pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
+        let all = [
+            ("on_success", &self.on_success),
+            ("on_failure", &self.on_failure),
+            ("on_cancel", &self.on_cancel),
+        ];
+        all.into_iter().filter_map(|(name, to)| Some((name, to.as_ref()?)))
+    }
+
+    /// Whether the end of a task can create another task or a message.
+    pub fn hands_over(&self) -> bool {
+        self.destinations().next().is_some() || self.on_abort.is_some()
+    }
+
     /// The destinations that differ from the same setting in `before`. An inherited pool counts as
     /// `default`, which is how cluster version 2 stored it.
     pub fn changed_destinations<'a>(
@@ -186,6 +209,7 @@ impl Scheduling {
         let pairs = [
             (&self.on_success, before.map(|before| &before.on_success)),
             (&self.on_failure, before.map(|before| &before.on_failure)),
+            (&self.on_cancel, before.map(|before| &before.on_cancel)),
         ];
         pairs
             .into_iter()

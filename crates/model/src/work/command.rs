@@ -44,6 +44,9 @@ pub enum WorkCommand {
     /// reference, and their group's copy of the result. Their `once` value still finds them. Needs
     /// cluster version 5. → `Done`. `TaskMissing`, `RunBusy`, `TaskGroupBusy`.
     DeleteTask { task: TaskId },
+    /// Cancels a task so that it can be deleted. Its end creates no task and no message. Needs
+    /// cluster version 6. → `Done`. `TaskMissing`, `TaskEnded`.
+    CancelForDeletion { task: TaskId },
     /// Deletes some of the project's oldest successful jobs, if they take more than about
     /// `bytes_max` of disk space. Needs cluster version 6. → `Done`.
     TrimHistory { bytes_max: u64 },
@@ -83,7 +86,16 @@ pub enum WorkCommand {
     /// `pool` replaces its pool. → `Deduplicated` if its unique value is in use.
     /// With `keeps_due`, it starts no earlier than the task was due.
     /// With `fresh`, it begins a new run, whose journal is empty. `RunBusy`.
-    RetryTask { task: TaskId, delay: Millis, pool: Option<PoolName>, keeps_due: bool, fresh: bool },
+    /// `payload` replaces the job's own, also in an unfinished try that no runner holds, and needs
+    /// cluster version 6.
+    RetryTask {
+        task: TaskId,
+        delay: Millis,
+        pool: Option<PoolName>,
+        keeps_due: bool,
+        fresh: bool,
+        payload: Option<Vec<u8>>,
+    },
     /// → `Step`.
     Step(Box<StepCommand>),
     /// → `StreamAppended`.
@@ -185,7 +197,10 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
-            WorkCommand::TrimHistory { .. } | WorkCommand::AppendStream(_) => ClusterVersion::V6,
+            WorkCommand::TrimHistory { .. }
+            | WorkCommand::AppendStream(_)
+            | WorkCommand::CancelForDeletion { .. }
+            | WorkCommand::RetryTask { payload: Some(_), .. } => ClusterVersion::V6,
             WorkCommand::SetCodeLimits { policy, .. } if policy.shortens_ended => {
                 ClusterVersion::V6
             }
@@ -193,8 +208,7 @@ impl WorkCommand {
                 ClusterVersion::V6
             }
             WorkCommand::TaskGroup(command) if command.has_callback_options() => ClusterVersion::V6,
-            _ if self.has_task(|task| !task.options.inherited_key.is_empty()) => ClusterVersion::V6,
-            _ if self.has_task(|task| task.options.early_id.is_some()) => ClusterVersion::V6,
+            _ if self.has_task(|task| task.options.needs_version_6()) => ClusterVersion::V6,
             WorkCommand::ReportOutbox(report)
                 if report.status.as_ref().is_some_and(|status| status.is_continuous) =>
             {
@@ -204,6 +218,8 @@ impl WorkCommand {
             WorkCommand::PutCode { settings, .. }
                 if settings.scheduling.is_pinned()
                     || settings.program.has_newer_resources()
+                    || settings.scheduling.on_cancel.is_some()
+                    || !settings.scheduling.aliases.is_empty()
                     || settings.scheduling.batch.is_some()
                     || settings.scheduling.batch_wait.is_some() =>
             {
@@ -478,6 +494,7 @@ impl WorkCommand {
             | WorkCommand::ReportOutbox(_)
             | WorkCommand::Limit(_)
             | WorkCommand::DeleteTask { .. }
+            | WorkCommand::CancelForDeletion { .. }
             | WorkCommand::TrimHistory { .. }
             | WorkCommand::EnableRefill { .. }
             | WorkCommand::PauseSchedule { .. }

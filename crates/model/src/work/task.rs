@@ -3,7 +3,7 @@
 use crate::ids::{CodeName, MessageId, PoolName, TaskId};
 use crate::trace::TraceContext;
 use crate::units::Millis;
-use crate::work::{EarlyId, RetryHint};
+use crate::work::{Cost, EarlyId, RetryHint};
 
 /// Higher goes first: 0, 1 or 2.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -63,6 +63,13 @@ pub struct TaskOptions {
     pub inherited_key: Box<str>,
     /// Names the task that this submit creates or is merged into. Needs cluster version 6.
     pub early_id: Option<EarlyId>,
+    /// With `unique`: the job with the highest number wins, and cancels the older one with its
+    /// children. This and the following need cluster version 6.
+    pub supersede: Option<u64>,
+    pub cost: Cost,
+    /// The submitter has checked the arguments against the function, so the task waits for another
+    /// worker if it ends with `Cause::Unfit`.
+    pub is_checked: bool,
 }
 
 impl TaskOptions {
@@ -73,6 +80,15 @@ impl TaskOptions {
             || !self.once.is_empty()
             || self.retry_of.is_some()
             || self.early_id.is_some()
+    }
+
+    /// Whether it has an option that cluster version 6 added.
+    pub fn needs_version_6(&self) -> bool {
+        !self.inherited_key.is_empty()
+            || self.early_id.is_some()
+            || self.supersede.is_some()
+            || !self.cost.is_default()
+            || self.is_checked
     }
 
     pub fn is_default(&self) -> bool {

@@ -239,6 +239,7 @@ fn work(command: &WorkCommand) -> Vec<Change> {
         | WorkCommand::EndGrace { .. }
         | WorkCommand::ReportOutbox(_)
         | WorkCommand::DeleteTask { .. }
+        | WorkCommand::CancelForDeletion { .. }
         | WorkCommand::TrimHistory { .. }
         | WorkCommand::DrainRunner { .. }
         | WorkCommand::AssignTasks { .. }
@@ -350,6 +351,8 @@ fn code(change: Change, settings: &CodeSettings, upload: &Upload) -> Change {
         .with_list("env", settings.program.env.iter().map(|(name, _)| name))
         .with("on_success", settings.scheduling.on_success.as_ref().map(destination))
         .with("on_failure", settings.scheduling.on_failure.as_ref().map(destination))
+        .with("on_cancel", settings.scheduling.on_cancel.as_ref().map(destination))
+        .with_list("aliases", settings.scheduling.aliases.iter())
         .with("on_abort", settings.scheduling.on_abort.as_ref())
         .with("at_most_once", settings.scheduling.at_most_once.then_some(true))
         .with("disconnect_grace_ms", settings.scheduling.disconnect_grace.map(|grace| grace.0))

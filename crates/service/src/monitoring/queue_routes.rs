@@ -73,10 +73,8 @@ impl Examination {
         loop {
             let codes = read_work::list_codes(self.view.as_ref(), &self.project, &page)?;
             for code in codes.iter().filter(|code| self.caller.sees(code.name.as_str())) {
-                let (success, failure) =
-                    (&code.settings.scheduling.on_success, &code.settings.scheduling.on_failure);
-                for (kind, next) in [("on_success", success), ("on_failure", failure)] {
-                    if matches!(next, Some(Destination::Queue(to)) if to == queue) {
+                for (kind, next) in code.settings.scheduling.destinations() {
+                    if matches!(next, Destination::Queue(to) if to == queue) {
                         inbound.push(QueueRoute::of_code(kind, &code.name));
                     }
                 }

@@ -58,6 +58,8 @@ const SETTINGS: &[Setting] = &[
     setting!("allow", program.allow, IronUpload::Replaces),
     setting!("on_success", scheduling.on_success, IronUpload::Keeps),
     setting!("on_failure", scheduling.on_failure, IronUpload::Keeps),
+    setting!("on_cancel", scheduling.on_cancel, IronUpload::Keeps),
+    setting!("aliases", scheduling.aliases, IronUpload::Keeps),
     setting!("on_abort", scheduling.on_abort, IronUpload::Keeps),
     setting!("at_most_once", scheduling.at_most_once, IronUpload::Keeps),
     setting!("disconnect_grace_ms", scheduling.disconnect_grace, IronUpload::Keeps),
@@ -253,6 +255,8 @@ mod tests {
                 priority: Priority::High,
                 on_success: Some(Destination::Queue(QueueName::new("done"))),
                 on_failure: Some(Destination::Queue(QueueName::new("failed"))),
+                on_cancel: Some(Destination::Queue(QueueName::new("cancelled"))),
+                aliases: vec![CodeName::new("old")],
                 warm_min: 1,
                 at_most_once: true,
                 disconnect_grace: Some(Millis(9)),
@@ -281,7 +285,7 @@ mod tests {
             dropped(&full(), &plain).join(" "),
             "runtime stack image writable_root config concurrency_max retries retry_delay_ms \
              retry_delay_max_ms \
-             priority reuse allow on_success on_failure on_abort at_most_once \
+             priority reuse allow on_success on_failure on_cancel aliases on_abort at_most_once \
              disconnect_grace_ms handler warm \
              warm_min instance_concurrency batch batch_wait_ms lambda_compat on_workers pool \
              timeout_ms memory_mib \
@@ -313,7 +317,7 @@ mod tests {
         };
         let CodeSettings {
             program: Program { handler, warm, cpus, disk_mib, shm_mib, devices, volumes, .. },
-            scheduling: Scheduling { on_success, on_failure, warm_min, defaults, .. },
+            scheduling: Scheduling { on_success, on_failure, on_cancel, aliases, warm_min, defaults, .. },
             ..
         } = full();
         let expected = CodeSettings {
@@ -333,6 +337,8 @@ mod tests {
             scheduling: Scheduling {
                 on_success,
                 on_failure,
+                on_cancel,
+                aliases,
                 warm_min,
                 at_most_once: true,
                 disconnect_grace: Some(Millis(9)),

@@ -24,7 +24,8 @@ const IN_FLIGHT_MAX: usize = 100;
 pub enum BulkAction {
     Retry(RetryOptions),
     Cancel { keep_running: bool },
-    Delete,
+    /// With `cancels`, unfinished tasks are cancelled first, without their hooks.
+    Delete { cancels: bool },
 }
 
 /// Each distinct task of a request is changed, skipped, kept or remaining.
@@ -48,7 +49,7 @@ impl BulkAction {
         match self {
             BulkAction::Retry(_) => "retry_tasks",
             BulkAction::Cancel { .. } => "cancel_tasks",
-            BulkAction::Delete => "delete_tasks",
+            BulkAction::Delete { .. } => "delete_tasks",
         }
     }
 
@@ -56,7 +57,7 @@ impl BulkAction {
         match self {
             BulkAction::Retry(_) => &[ScopedAction::Manage, ScopedAction::Invoke],
             BulkAction::Cancel { .. } => &[ScopedAction::Manage],
-            BulkAction::Delete => &[ScopedAction::Erase],
+            BulkAction::Delete { .. } => &[ScopedAction::Erase],
         }
     }
 
@@ -67,7 +68,7 @@ impl BulkAction {
             BulkAction::Cancel { keep_running } => {
                 !(has_ended || (*keep_running && task.state == TaskState::Running))
             }
-            BulkAction::Delete => true,
+            BulkAction::Delete { .. } => true,
         }
     }
 }
@@ -91,6 +92,9 @@ impl Service {
         if let BulkAction::Retry(RetryOptions { pool, keeps_due, fresh, .. }) = action {
             change = change.with("pool", pool.as_ref()).with("keep_due", keeps_due.then_some(true));
             change = change.with("fresh", fresh.then_some(true));
+        }
+        if *action == (BulkAction::Delete { cancels: true }) {
+            change = change.with("cancel", Some(true));
         }
         let work = self.change_each_task(caller, project, &ids, action);
         self.audited_tasks(project, caller, change, work).await
@@ -146,7 +150,7 @@ impl Service {
                     Ok(false) => outcome.skipped += 1,
                     Err(ServiceError::Rejected(
                         why @ (Rejection::RunBusy { .. } | Rejection::TaskGroupBusy { .. }),
-                    )) if *action == BulkAction::Delete => outcome.kept.push((*id, why)),
+                    )) if matches!(action, BulkAction::Delete { .. }) => outcome.kept.push((*id, why)),
                     Err(error) => {
                         outcome.remaining.push(*id);
                         // Any other error would claim that nothing was applied.
@@ -164,6 +168,25 @@ impl Service {
         let BulkAction::Retry(RetryOptions { keeps_due: false, .. }) = action else { return false };
         let found = self.look(project, |rows| read_work::task(rows, project, task));
         matches!(found, Ok(Some(it)) if it.delay.0 > 0 && it.created_at.after(it.delay) > self.now(project))
+    }
+
+    /// Does nothing if the task has ended or is missing.
+    async fn cancel_for_deletion(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        task: TaskId,
+    ) -> Result<(), ServiceError> {
+        let found = self.look(project, |rows| read_work::task(rows, project, task))?;
+        if found.is_none_or(|found| found.ended_at.is_some()) {
+            return Ok(());
+        }
+        match self.do_work(caller, project, WorkCommand::CancelForDeletion { task }, None).await {
+            Err(ServiceError::Rejected(
+                Rejection::TaskEnded { .. } | Rejection::TaskMissing { .. },
+            )) => Ok(()),
+            result => result,
+        }
     }
 
     /// Returns false if the task was skipped.
@@ -192,7 +215,10 @@ impl Service {
                 let cancel = WorkCommand::CancelTask { task };
                 self.do_work(caller, project, cancel, None).await.map(|()| true)
             }
-            BulkAction::Delete => {
+            BulkAction::Delete { cancels } => {
+                if *cancels {
+                    self.cancel_for_deletion(caller, project, task).await?;
+                }
                 return match self
                     .do_work(caller, project, WorkCommand::DeleteTask { task }, None)
                     .await

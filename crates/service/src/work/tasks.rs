@@ -95,6 +95,8 @@ pub struct RetryOptions {
     pub keeps_due: bool,
     /// The retry starts with an empty journal.
     pub fresh: bool,
+    /// Replaces the job's own.
+    pub payload: Option<Vec<u8>>,
 }
 
 impl Service {
@@ -137,17 +139,16 @@ impl Service {
         Ok(find()?)
     }
 
-    /// An outbox row can have inherited keys and early ids while the cluster is still at version 5.
-    /// Its tasks then get neither, because a refusal would hold back committed jobs.
+    /// The SDKs add inherited keys, early ids and `is_checked` by themselves, also while the cluster
+    /// is still at version 5. The tasks then get none of them, so that they are not refused.
     pub(super) fn drop_unsupported_keys<'a>(
         &self,
         project: &ProjectId,
         tasks: impl IntoIterator<Item = &'a mut NewTask>,
     ) {
         for NewTask { options, .. } in tasks {
-            let is_newer = !options.inherited_key.is_empty() || options.early_id.is_some();
-            if is_newer && self.version_of(project) < ClusterVersion::V6 {
-                (options.inherited_key, options.early_id) = Default::default();
+            if options.needs_version_6() && self.version_of(project) < ClusterVersion::V6 {
+                (options.inherited_key, options.early_id, options.is_checked) = Default::default();
             }
         }
     }
@@ -201,8 +202,8 @@ impl Service {
         options: RetryOptions,
         key: Option<&str>,
     ) -> Result<(TaskId, bool), ServiceError> {
-        let RetryOptions { delay, pool, keeps_due, fresh } = options;
-        let command = WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh };
+        let RetryOptions { delay, pool, keeps_due, fresh, payload } = options;
+        let command = WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh, payload };
         Ok(submitted_each(self.work(caller, project, command, key).await?)?.remove(0))
     }
 

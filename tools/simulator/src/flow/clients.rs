@@ -189,6 +189,7 @@ impl Client {
         let Some(task) = self.pick(has_failed).await else { return };
         let retry = Some(RetryKey { key: format!("retry-{task}").into(), request_hash: [0; 16] });
         let command = Command::Work(WorkCommand::RetryTask {
+            payload: None,
             task,
             delay: Millis::ZERO,
             pool: None,
