@@ -1314,6 +1314,9 @@ pub enum AttentionKind {
     /// No sweeper of the outbox `subject` has reported for `age_ms`, which is 5 minutes or more.
     /// `count` jobs were waiting then.
     OutboxSilent = 24,
+    /// `count` tasks of the function `subject` wait because their arguments do not fit it. `task` is
+    /// the oldest of them, and `error` its reason.
+    ArgumentsUnfit = 25,
 }
 impl AttentionKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1347,6 +1350,7 @@ impl AttentionKind {
             Self::PushesFailed => "ATTENTION_KIND_PUSHES_FAILED",
             Self::DiskFull => "ATTENTION_KIND_DISK_FULL",
             Self::OutboxSilent => "ATTENTION_KIND_OUTBOX_SILENT",
+            Self::ArgumentsUnfit => "ATTENTION_KIND_ARGUMENTS_UNFIT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1377,6 +1381,7 @@ impl AttentionKind {
             "ATTENTION_KIND_PUSHES_FAILED" => Some(Self::PushesFailed),
             "ATTENTION_KIND_DISK_FULL" => Some(Self::DiskFull),
             "ATTENTION_KIND_OUTBOX_SILENT" => Some(Self::OutboxSilent),
+            "ATTENTION_KIND_ARGUMENTS_UNFIT" => Some(Self::ArgumentsUnfit),
             _ => None,
         }
     }
@@ -2297,6 +2302,13 @@ pub struct CodeSettings {
     /// How long the oldest task waits for its batch to fill, up to 1 hour. Default: 1 second.
     #[prost(uint64, optional, tag = "246")]
     pub batch_wait_ms: ::core::option::Option<u64>,
+    /// Gets the payload of each job that is cancelled, is superseded or expires.
+    #[prost(message, optional, tag = "247")]
+    pub on_cancel: ::core::option::Option<TaskDestination>,
+    /// Up to 8 other names of the same function. Code packages that list each other share their
+    /// `unique`, `once` and `supersede` values.
+    #[prost(string, repeated, tag = "248")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2549,7 +2561,8 @@ pub struct ListCodeDependentsResponse {
 /// A setting that starts a code package.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CodeDependent {
-    /// `route`, `schedule`, `worker`, `subscriber`, `on_success`, `on_failure` or `on_abort`.
+    /// `route`, `schedule`, `worker`, `subscriber`, `on_success`, `on_failure`, `on_cancel` or
+    /// `on_abort`.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// A route's `METHOD PATH`, a schedule's name or id, a worker's queue, a subscriber's
@@ -6696,6 +6709,10 @@ pub struct BulkDeleteTasksRequest {
     /// Not needed. With or without it, a repeated request counts deleted tasks as missing.
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Cancels unfinished tasks first, in the order of `tasks`. Their ends create no task or message,
+    /// so `on_cancel` does not run. A task that is still being stopped is listed in `kept`.
+    #[prost(bool, tag = "180")]
+    pub cancel: bool,
 }
 /// The request is not atomic. An id that occurs several times counts once.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7195,7 +7212,7 @@ impl StepState {
         }
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewTask {
     /// Name of the code package to run.
     #[prost(string, tag = "1")]
@@ -7277,6 +7294,26 @@ pub struct NewTask {
     /// schedule or a group, and ignored below cluster version 6.
     #[prost(string, tag = "171")]
     pub early_id: ::prost::alloc::string::String,
+    /// With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
+    /// number than the value has had cancels the older job and its children. Any other submit returns
+    /// the newest job, even if that has ended. The number is remembered as `once` is.
+    #[prost(uint64, optional, tag = "180")]
+    pub supersede: ::core::option::Option<u64>,
+    /// What each start counts as under the highest rate of the code package, instead of 1, up to
+    /// 1,000,000,000. That rate may be its own or that of a shared limit.
+    #[prost(uint32, optional, tag = "181")]
+    pub cost: ::core::option::Option<u32>,
+    /// The same for up to 4 shared limits, by their names.
+    #[prost(btree_map = "string, uint32", tag = "182")]
+    pub limit_costs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// The sender has checked the arguments against the function. If they do not fit on a worker, the
+    /// task then waits for another worker instead of failing. Ignored below cluster version 6, where
+    /// a schedule does not allow it.
+    #[prost(bool, tag = "183")]
+    pub checked_arguments: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitTasksRequest {
@@ -7361,10 +7398,11 @@ pub struct Task {
     /// Size of its result. Absent if it has none.
     #[prost(uint32, optional, tag = "21")]
     pub result_bytes: ::core::option::Option<u32>,
-    /// Id of the task whose `on_success`, `on_failure` or `on_abort` created this one, if any.
+    /// Id of the task whose `on_success`, `on_failure`, `on_cancel` or `on_abort` created this one, if
+    /// any.
     #[prost(string, optional, tag = "22")]
     pub parent: ::core::option::Option<::prost::alloc::string::String>,
-    /// What its code package's `on_success` or `on_failure` created, if anything.
+    /// What its code package's `on_success`, `on_failure` or `on_cancel` created, if anything.
     #[prost(message, optional, tag = "23")]
     pub handed_to: ::core::option::Option<HandedTo>,
     /// The W3C trace context that it was created with, if any.
@@ -7479,6 +7517,25 @@ pub struct Task {
     /// With `batch_size`: the id of the first of them. All of them show the log of that task.
     #[prost(string, optional, tag = "246")]
     pub batch_first_task: ::core::option::Option<::prost::alloc::string::String>,
+    /// The `supersede` of its job.
+    #[prost(uint64, optional, tag = "180")]
+    pub supersede: ::core::option::Option<u64>,
+    /// The `cost` that it was submitted with.
+    #[prost(uint32, optional, tag = "181")]
+    pub cost: ::core::option::Option<u32>,
+    /// The `limit_costs` that it was submitted with.
+    #[prost(btree_map = "string, uint32", tag = "182")]
+    pub limit_costs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// It is cancelled because a newer job has superseded it, or a task that started it.
+    #[prost(bool, tag = "183")]
+    pub superseded: bool,
+    /// It waits for another worker, because its arguments did not fit the function on the last one.
+    /// `message` has the reason.
+    #[prost(bool, tag = "184")]
+    pub unfit: bool,
 }
 /// An earlier try of a job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8054,13 +8111,18 @@ pub struct RetryTaskRequest {
     /// Starts with an empty journal, so that saved steps run again.
     #[prost(bool, tag = "110")]
     pub fresh: bool,
+    /// Replaces the payload, up to 1 MiB. The saved steps stay, unless `fresh` is set. If the job has
+    /// a try that is suspended, delayed or waiting, that try gets the payload, and none is created.
+    #[prost(bytes = "bytes", optional, tag = "180")]
+    pub payload: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryTaskResponse {
-    /// Id of the retry. It is that of a waiting retry if it took its place.
+    /// Id of the retry. It is that of an unfinished try if it took its place.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Nothing changed: `id` is an unfinished try of the task, or has the same unique value.
+    /// Nothing changed: `id` is an unfinished try of the task, has the same unique value, or has
+    /// superseded it.
     #[prost(bool, tag = "2")]
     pub existed: bool,
 }
@@ -8213,6 +8275,9 @@ pub enum FailureCause {
     Crashed = 7,
     /// The process got SIGKILL from outside its runner.
     Killed = 8,
+    /// The arguments do not fit the function. A task with `checked_arguments` or with saved steps waits
+    /// instead of failing.
+    Unfit = 9,
 }
 impl FailureCause {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8230,6 +8295,7 @@ impl FailureCause {
             Self::StartFailed => "FAILURE_CAUSE_START_FAILED",
             Self::Crashed => "FAILURE_CAUSE_CRASHED",
             Self::Killed => "FAILURE_CAUSE_KILLED",
+            Self::Unfit => "FAILURE_CAUSE_UNFIT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8244,6 +8310,7 @@ impl FailureCause {
             "FAILURE_CAUSE_START_FAILED" => Some(Self::StartFailed),
             "FAILURE_CAUSE_CRASHED" => Some(Self::Crashed),
             "FAILURE_CAUSE_KILLED" => Some(Self::Killed),
+            "FAILURE_CAUSE_UNFIT" => Some(Self::Unfit),
             _ => None,
         }
     }
@@ -11690,7 +11757,7 @@ pub mod runner_service_client {
     }
 }
 /// The definition of a schedule. Without `every_ms` and `cron`, it runs once, at its start time.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewSchedule {
     /// The task to create for each run. Its `delay_ms` applies to every run.
     #[prost(message, optional, tag = "1")]
@@ -11746,7 +11813,7 @@ pub struct CreateSchedulesResponse {
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A schedule with its definition, state and run counts.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Schedule {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -11832,7 +11899,7 @@ pub struct GetScheduleRequest {
 }
 /// Its run counts are kept. Without `start_at_ms`, it keeps its start time, or its phase if it has
 /// started. Rejected if the schedule has ended. To change only some fields, use PatchSchedule.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateScheduleRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -13464,7 +13531,7 @@ pub struct TaskGroup {
     #[prost(string, optional, tag = "106")]
     pub wait: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewTaskGroupMember {
     /// `unique` is not allowed.
     #[prost(message, optional, tag = "1")]

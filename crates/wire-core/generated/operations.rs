@@ -2047,6 +2047,7 @@ object!(crate::v1::BulkDeleteTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    3 Field { omit_empty: true, ..Field::new("cancel") }, &self.cancel, &mut self.cancel;
 );
 object!(crate::v1::BulkDeleteTasksResponse, self:
     0 Field::new("deleted"), &self.deleted, &mut self.deleted;
@@ -2192,17 +2193,19 @@ object!(crate::v1::Code, self:
     38 Field { omit_empty: true, ..Field::new("volumes") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(36)), self.settings.get_or_insert_default().get_mut(36);
     39 Field::new("batch"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(37)), self.settings.get_or_insert_default().get_mut(37);
     40 Field::new("batch_wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(38)), self.settings.get_or_insert_default().get_mut(38);
-    41 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    42 Field::new("paused"), &self.paused, &mut self.paused;
-    43 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    44 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
-    45 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    46 Field::new("running"), &self.running, &mut self.running;
-    47 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    48 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    49 Field::new("limits"), &self.limits, &mut self.limits;
-    50 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
-    51 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
+    41 Field::new("on_cancel"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(39)), self.settings.get_or_insert_default().get_mut(39);
+    42 Field { omit_empty: true, ..Field::new("aliases") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(40)), self.settings.get_or_insert_default().get_mut(40);
+    43 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    44 Field::new("paused"), &self.paused, &mut self.paused;
+    45 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    46 Field::new("changed_at_ms"), &self.changed_at_ms, &mut self.changed_at_ms;
+    47 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    48 Field::new("running"), &self.running, &mut self.running;
+    49 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    50 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    51 Field::new("limits"), &self.limits, &mut self.limits;
+    52 Field { omit_empty: true, ..Field::new("application") }, &self.application, &mut self.application;
+    53 Field { omit_empty: true, ..Field::new("waiting_on_older_revisions") }, &self.waiting_on_older_revisions, &mut self.waiting_on_older_revisions;
 );
 object!(crate::v1::CodeDependent, self:
     0 Field::new("kind"), &self.kind, &mut self.kind;
@@ -2268,6 +2271,8 @@ object!(crate::v1::CodeSettings, self:
     36 Field { omit_empty: true, ..Field::new("volumes") }, &self.volumes, &mut self.volumes;
     37 Field::new("batch"), &self.batch, &mut self.batch;
     38 Field::new("batch_wait_ms"), &self.batch_wait_ms, &mut self.batch_wait_ms;
+    39 Field::new("on_cancel"), &self.on_cancel, &mut self.on_cancel;
+    40 Field { omit_empty: true, ..Field::new("aliases") }, &self.aliases, &mut self.aliases;
 );
 object!(crate::v1::CodeStats, self:
     0 Field::new("code"), &self.code, &mut self.code;
@@ -3536,6 +3541,10 @@ object!(crate::v1::NewTask, self:
     17 Field { omit_empty: true, ..Field::new("accept_unknown") }, &self.accept_unknown, &mut self.accept_unknown;
     18 Field { omit_empty: true, ..Field::new("inherited_key") }, &self.inherited_key, &mut self.inherited_key;
     19 Field { omit_empty: true, ..Field::new("early_id") }, &self.early_id, &mut self.early_id;
+    20 Field::new("supersede"), &self.supersede, &mut self.supersede;
+    21 Field::new("cost"), &self.cost, &mut self.cost;
+    22 Field { omit_empty: true, ..Field::new("limit_costs") }, &self.limit_costs, &mut self.limit_costs;
+    23 Field { omit_empty: true, ..Field::new("checked_arguments") }, &self.checked_arguments, &mut self.checked_arguments;
 );
 object!(crate::v1::NewTaskGroupMember, self:
     0 Field { required: true, ..Field::new("code") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
@@ -3558,7 +3567,11 @@ object!(crate::v1::NewTaskGroupMember, self:
     17 Field { omit_empty: true, ..Field::new("accept_unknown") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(17)), self.task.get_or_insert_default().get_mut(17);
     18 Field { omit_empty: true, ..Field::new("inherited_key") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(18)), self.task.get_or_insert_default().get_mut(18);
     19 Field { omit_empty: true, ..Field::new("early_id") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(19)), self.task.get_or_insert_default().get_mut(19);
-    20 Field::new("name"), &self.name, &mut self.name;
+    20 Field::new("supersede"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(20)), self.task.get_or_insert_default().get_mut(20);
+    21 Field::new("cost"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(21)), self.task.get_or_insert_default().get_mut(21);
+    22 Field { omit_empty: true, ..Field::new("limit_costs") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(22)), self.task.get_or_insert_default().get_mut(22);
+    23 Field { omit_empty: true, ..Field::new("checked_arguments") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(23)), self.task.get_or_insert_default().get_mut(23);
+    24 Field::new("name"), &self.name, &mut self.name;
 );
 object!(crate::v1::NodeChecks, self:
     0 Field::new("node"), &self.node, &mut self.node;
@@ -3822,15 +3835,17 @@ object!(crate::v1::PutCodeRequest, self:
     38 Field { omit_empty: true, ..Field::new("volumes") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(36)), self.settings.get_or_insert_default().get_mut(36);
     39 Field::new("batch"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(37)), self.settings.get_or_insert_default().get_mut(37);
     40 Field::new("batch_wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(38)), self.settings.get_or_insert_default().get_mut(38);
-    41 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
-    42 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
-    43 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
-    44 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
-    45 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
-    46 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
-    47 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
-    48 Field::new("limits"), &self.limits, &mut self.limits;
-    49 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
+    41 Field::new("on_cancel"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(39)), self.settings.get_or_insert_default().get_mut(39);
+    42 Field { omit_empty: true, ..Field::new("aliases") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(40)), self.settings.get_or_insert_default().get_mut(40);
+    43 Field { base64_key: Some("package_base64"), place: Place::Elsewhere, ..Field::new("package") }, &self.package, &mut self.package;
+    44 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    45 Field::new("keep_settings"), &self.keep_settings, &mut self.keep_settings;
+    46 Field { items_max: 10000, ..Field::new("drop_settings") }, &self.drop_settings, &mut self.drop_settings;
+    47 Field { omit_empty: true, ..Field::new("package_from") }, &self.package_from, &mut self.package_from;
+    48 Field { omit_empty: true, ..Field::new("package_from_revision") }, &self.package_from_revision, &mut self.package_from_revision;
+    49 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    50 Field::new("limits"), &self.limits, &mut self.limits;
+    51 Field { omit_empty: true, ..Field::new("move_waiting") }, &self.move_waiting, &mut self.move_waiting;
 );
 object!(crate::v1::PutCodeResponse, self:
     0 Field::new("name"), &self.name, &mut self.name;
@@ -4241,6 +4256,7 @@ object!(crate::v1::RetryTaskRequest, self:
     4 Field::new("pool"), &self.pool, &mut self.pool;
     5 Field { omit_empty: true, ..Field::new("keep_due") }, &self.keep_due, &mut self.keep_due;
     6 Field { omit_empty: true, ..Field::new("fresh") }, &self.fresh, &mut self.fresh;
+    7 Field { base64_key: Some("payload_base64"), ..Field::new("payload") }, &self.payload, &mut self.payload;
 );
 object!(crate::v1::RetryTaskResponse, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -4287,10 +4303,12 @@ object!(crate::v1::Revision, self:
     37 Field { omit_empty: true, ..Field::new("volumes") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(36)), self.settings.get_or_insert_default().get_mut(36);
     38 Field::new("batch"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(37)), self.settings.get_or_insert_default().get_mut(37);
     39 Field::new("batch_wait_ms"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(38)), self.settings.get_or_insert_default().get_mut(38);
-    40 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
-    41 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
-    42 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
-    43 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
+    40 Field::new("on_cancel"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(39)), self.settings.get_or_insert_default().get_mut(39);
+    41 Field { omit_empty: true, ..Field::new("aliases") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(40)), self.settings.get_or_insert_default().get_mut(40);
+    42 Field::new("package_bytes"), &self.package_bytes, &mut self.package_bytes;
+    43 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;
+    44 Field { omit_empty: true, ..Field::new("package_checksum") }, &self.package_checksum, &mut self.package_checksum;
+    45 Field { omit_empty: true, ..Field::new("git_commit") }, &self.git_commit, &mut self.git_commit;
 );
 object!(crate::v1::RevokeAccessKeyRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4751,6 +4769,11 @@ object!(crate::v1::Task, self:
     56 Field { omit_empty: true, ..Field::new("earlier_tries") }, &self.earlier_tries, &mut self.earlier_tries;
     57 Field::new("batch_size"), &self.batch_size, &mut self.batch_size;
     58 Field::new("batch_first_task"), &self.batch_first_task, &mut self.batch_first_task;
+    59 Field::new("supersede"), &self.supersede, &mut self.supersede;
+    60 Field::new("cost"), &self.cost, &mut self.cost;
+    61 Field { omit_empty: true, ..Field::new("limit_costs") }, &self.limit_costs, &mut self.limit_costs;
+    62 Field { omit_empty: true, ..Field::new("superseded") }, &self.superseded, &mut self.superseded;
+    63 Field { omit_empty: true, ..Field::new("unfit") }, &self.unfit, &mut self.unfit;
 );
 object!(crate::v1::TaskBatch, self:
     0 Field::new("messages"), &self.messages, &mut self.messages;
@@ -5052,7 +5075,7 @@ object!(crate::v1::WorkerVersion, self:
 );
 impl Word for AlertDirection { const WORDS: &[&str] = &["asc", "desc"]; }
 impl Word for AlertType { const WORDS: &[&str] = &["fixed", "progressive"]; }
-impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped", "outbox_refused", "outbox_waiting", "retention_cut", "worker_lost", "pushes_failed", "disk_full", "outbox_silent"]; }
+impl Word for AttentionKind { const WORDS: &[&str] = &["quota", "dead_letters", "subscriber_failing", "tasks_failing", "schedule_missed", "old_messages", "tasks_waiting", "code_paused", "buried_messages", "queue_paused", "multiplying_loop", "task_group_failed", "code_missing", "nodes_differ", "no_worker", "tasks_failed", "schedule_skipped", "outbox_refused", "outbox_waiting", "retention_cut", "worker_lost", "pushes_failed", "disk_full", "outbox_silent", "arguments_unfit"]; }
 impl Word for CatchUp { const WORDS: &[&str] = &["one", "never", "all"]; }
 impl Word for CodeSort { const WORDS: &[&str] = &["name", "rate", "failures", "wait", "run"]; }
 impl Word for DeadLetterReason { const WORDS: &[&str] = &["max_reservations", "push_failed", "no_retry", "manual"]; }
@@ -5065,7 +5088,7 @@ impl Word for EgressResult { const WORDS: &[&str] = &["match", "mismatch", "inco
 impl Word for EgressSource { const WORDS: &[&str] = &["host", "own", "set"]; }
 impl Word for EgressState { const WORDS: &[&str] = &["ready", "claiming", "mismatch", "failed", "unheld"]; }
 impl Word for EventFormat { const WORDS: &[&str] = &["http_api", "function_url"]; }
-impl Word for FailureCause { const WORDS: &[&str] = &["raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed", "crashed", "killed"]; }
+impl Word for FailureCause { const WORDS: &[&str] = &["raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed", "crashed", "killed", "unfit"]; }
 impl Word for FindingStatus { const WORDS: &[&str] = &["ok", "skipped", "warning", "failure"]; }
 impl Word for Health { const WORDS: &[&str] = &["healthy", "no_leader", "no_quorum", "not_replicating", "catching_up", "unreachable"]; }
 impl Word for LineageKind { const WORDS: &[&str] = &["message", "task", "group", "push"]; }

@@ -27,6 +27,10 @@ export interface NewTask {
   accept_unknown?: boolean | null;
   inherited_key?: string | null;
   early_id?: string | null;
+  supersede?: number | null;
+  cost?: number | null;
+  limit_costs?: Record<string, number> | null;
+  checked_arguments?: boolean | null;
 }
 
 export interface Attempt {
@@ -147,10 +151,15 @@ export interface Task {
   wait?: TaskWait;
   has_steps?: boolean;
   version?: string;
-  cause?: "raised" | "retry_requested" | "throttled" | "wait_timed_out" | "child_failed" | "start_failed" | "crashed" | "killed";
+  cause?: "raised" | "retry_requested" | "throttled" | "wait_timed_out" | "child_failed" | "start_failed" | "crashed" | "killed" | "unfit";
   earlier_tries?: Array<TaskTry>;
   batch_size?: number;
   batch_first_task?: string;
+  supersede?: number;
+  cost?: number;
+  limit_costs?: Record<string, number>;
+  superseded?: boolean;
+  unfit?: boolean;
 }
 
 export interface CancelTaskResponse {
@@ -284,6 +293,10 @@ export interface NewTaskGroupMember {
   accept_unknown?: boolean | null;
   inherited_key?: string | null;
   early_id?: string | null;
+  supersede?: number | null;
+  cost?: number | null;
+  limit_costs?: Record<string, number> | null;
+  checked_arguments?: boolean | null;
   name?: string | null;
 }
 
@@ -408,6 +421,10 @@ export interface NewTaskOutput {
   accept_unknown?: boolean;
   inherited_key?: string;
   early_id?: string;
+  supersede?: number;
+  cost?: number;
+  limit_costs?: Record<string, number>;
+  checked_arguments?: boolean;
 }
 
 export interface Schedule {
@@ -768,6 +785,8 @@ export interface RetryTaskRequest {
   pool?: string | null;
   keep_due?: boolean | null;
   fresh?: boolean | null;
+  payload?: string | null;
+  payload_base64?: string | null;
 }
 
 export interface SetProgressRequest {
@@ -1022,4 +1041,5 @@ export interface ListTasksQuery {
 
 export interface BulkDeleteTasksRequest {
   tasks: Array<string>;
+  cancel?: boolean | null;
 }

@@ -37,6 +37,10 @@ class NewTask(TypedDict):
     accept_unknown: NotRequired[bool | None]
     inherited_key: NotRequired[str | None]
     early_id: NotRequired[str | None]
+    supersede: NotRequired[int | None]
+    cost: NotRequired[int | None]
+    limit_costs: NotRequired[dict[str, int] | None]
+    checked_arguments: NotRequired[bool | None]
 
 
 class Attempt(TypedDict):
@@ -163,11 +167,16 @@ class Task(TypedDict):
     version: NotRequired[str]
     cause: NotRequired[Literal[
         "raised", "retry_requested", "throttled", "wait_timed_out", "child_failed", "start_failed",
-        "crashed", "killed"
+        "crashed", "killed", "unfit"
     ]]
     earlier_tries: NotRequired[list[TaskTry]]
     batch_size: NotRequired[int]
     batch_first_task: NotRequired[str]
+    supersede: NotRequired[int]
+    cost: NotRequired[int]
+    limit_costs: NotRequired[dict[str, int]]
+    superseded: NotRequired[bool]
+    unfit: NotRequired[bool]
 
 
 class CancelTaskResponse(TypedDict):
@@ -307,6 +316,10 @@ class NewTaskGroupMember(TypedDict):
     accept_unknown: NotRequired[bool | None]
     inherited_key: NotRequired[str | None]
     early_id: NotRequired[str | None]
+    supersede: NotRequired[int | None]
+    cost: NotRequired[int | None]
+    limit_costs: NotRequired[dict[str, int] | None]
+    checked_arguments: NotRequired[bool | None]
     name: NotRequired[str | None]
 
 
@@ -434,6 +447,10 @@ class NewTaskOutput(TypedDict):
     accept_unknown: NotRequired[bool]
     inherited_key: NotRequired[str]
     early_id: NotRequired[str]
+    supersede: NotRequired[int]
+    cost: NotRequired[int]
+    limit_costs: NotRequired[dict[str, int]]
+    checked_arguments: NotRequired[bool]
 
 
 class Schedule(TypedDict):
@@ -786,6 +803,8 @@ class RetryTaskRequest(TypedDict):
     pool: NotRequired[str | None]
     keep_due: NotRequired[bool | None]
     fresh: NotRequired[bool | None]
+    payload: NotRequired[str | None]
+    payload_base64: NotRequired[str | None]
 
 
 class SetProgressRequest(TypedDict):
@@ -969,3 +988,4 @@ class BackOffRequest(TypedDict):
 
 class BulkDeleteTasksRequest(TypedDict):
     tasks: list[str]
+    cancel: NotRequired[bool | None]
