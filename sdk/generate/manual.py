@@ -26,7 +26,8 @@ GUIDES = {
     "[Limits](../jobs/limits.md)": "max_concurrency key_concurrency rate burst key_rate "
     "key_burst limit max_unfinished",
     "[Retention](../jobs/retention.md)": "keep_successes keep_failures",
-    "[Results](../jobs/chains.md)": "on_success on_failure",
+    "[Results](../jobs/chains.md)": "on_success on_failure on_cancel",
+    "[Renames](../workers/changes.md)": "aliases",
     "[Batches](../jobs/batches.md)": "batch batch_wait",
     "[Threads](../workers/threads.md)": "instance_concurrency",
     "[Incidents](../workers/incidents.md)": "disconnect_grace",

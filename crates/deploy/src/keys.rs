@@ -275,6 +275,11 @@ const SETTING_ROWS: &[Setting] = &[
         .api("on_success"),
     Key("on_failure", Parsed(destination), "\"code:NAME\" or \"queue:NAME\" gets failed payloads.")
         .api("on_failure"),
+    Key("on_cancel", Parsed(destination), "\"code:NAME\" or \"queue:NAME\" gets cancelled jobs.")
+        .api("on_cancel"),
+    Key("aliases", List(&CODE_NAME), "Former names of the function, whose jobs it still runs.")
+        .api("aliases")
+        .sdk("Give up to 8. Default: none."),
     Key("on_abort", CODE_NAME, "Function that is notified of tasks that end without a result.")
         .api("on_abort")
         .sdk("Give its name. It gets timeouts, crashes, losses, cancellations and expiries.")

@@ -78,6 +78,8 @@ export interface TaskSettings {
   /** Permissions of the tasks' tokens, such as "post:results". They add to those that the
    * application has. */
   allow?: readonly string[];
+  /** Former names of the function, whose jobs it still runs. Give up to 8. Default: none. */
+  aliases?: readonly string[];
   /** Function that is notified of tasks that end without a result. Give its name. It gets
    * timeouts, crashes, losses, cancellations and expiries. */
   onAbort?: string;

@@ -93,6 +93,8 @@ class Settings(TypedDict, total=False):
     allow: list[str]
     """Permissions of the tasks' tokens, such as "post:results". They add to those that the
     application has."""
+    aliases: list[str]
+    """Former names of the function, whose jobs it still runs. Give up to 8. Default: none."""
     on_abort: str
     """Function that is notified of tasks that end without a result. Give its name. It gets
     timeouts, crashes, losses, cancellations and expiries."""
@@ -138,6 +140,7 @@ SETTING_KINDS: dict[str, str | list[str]] = {
     "batch_wait": "duration",
     "secrets": "list",
     "allow": "list",
+    "aliases": "list",
     "on_abort": "text",
     "at_most_once": "flag",
     "disconnect_grace": "duration",

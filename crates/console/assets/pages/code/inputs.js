@@ -48,6 +48,8 @@
  * @property {Array<string>} [volumes]
  * @property {number} [batch]
  * @property {number} [batch_wait_ms]
+ * @property {TaskDestination} [on_cancel]
+ * @property {Array<string>} [aliases]
  * @property {string} [git_commit]
  */
 
