@@ -20,7 +20,9 @@ pub(super) fn check(name: &CodeName, aliases: &[CodeName]) -> Result<(), Rejecti
     if aliases.contains(name) {
         return Err(Rejection::setting(format!("The function {name} cannot be its own alias")));
     }
-    aliases.iter().try_for_each(|it| check_length(Named::CodeName, it.as_str(), CODE_NAME_BYTES_MAX))
+    aliases
+        .iter()
+        .try_for_each(|it| check_length(Named::CodeName, it.as_str(), CODE_NAME_BYTES_MAX))
 }
 
 /// `name`, followed by its aliases.

@@ -112,6 +112,8 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     if row.ended_at.is_none() {
         let mut code = state.code_of(&row)?;
         let held = row.clone();
+        rows += usize::from(row.flow.supersession.family.is_some());
+        rows += usize::from(row.flow.outcome.is_unfit);
         family::leave(state, id, &row);
         take_out(state, &mut code, id, &mut row)?;
         // Newer tasks are swept first, so no successor is left to start.
@@ -140,7 +142,7 @@ fn remove_task(state: &mut State, id: TaskId) -> Result<usize, Fault> {
     delete_payload(state, id, &row);
     by_message::remove(state, id, &row);
     once::forget(state, &row);
-    rows += usize::from(!row.flow.once.is_empty());
+    rows += usize::from(once::key_of(&row).is_some());
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
         rows += 1;

@@ -31,6 +31,7 @@ const MANUAL_RETRY: u8 = 90;
 const CALLBACK_ON_SUCCESS: u8 = 1;
 const STARTED_BY: u8 = 105;
 const WAITER: u8 = 110;
+const FAMILY: u8 = 182;
 const REVOKED: u8 = 183;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,6 +70,8 @@ pub struct GroupRow {
     pub started_by: Option<TaskId>,
     pub(crate) waiter: Option<Waiter>,
     pub(crate) callback_options: CallbackOptions,
+    /// The family of the task that has started it, which its callback joins.
+    pub(crate) family: Option<TaskId>,
     /// It was cancelled with a revoked task, so its pending members are revoked too.
     pub(crate) revoked: Option<Revoked>,
 }
@@ -251,6 +254,7 @@ impl GroupRow {
         writer.field(STARTED_BY, self.started_by.map(|task| task.0), Writer::var);
         writer.field(WAITER, self.waiter, Waiter::put);
         put_callback_options(&mut writer, &self.callback_options);
+        writer.field(FAMILY, self.family.map(|task| task.0), Writer::var);
         writer.field(REVOKED, self.revoked, Revoked::put);
         writer.finish()
     }
@@ -290,6 +294,7 @@ impl GroupRow {
             started_by: reader.field(STARTED_BY, Reader::var)?.map(TaskId),
             waiter: reader.field(WAITER, Waiter::take)?,
             callback_options: take_callback_options(&mut reader)?,
+            family: reader.field(FAMILY, Reader::var)?.map(TaskId),
             revoked: reader.field(REVOKED, Revoked::take)?,
         };
         reader.end()?;

@@ -10,6 +10,7 @@ use bessemer_model::work::{CodeRef, CodeSettings, End, Ran, TaskOptions, TaskSta
 use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
 
 use crate::apply::work::OpenCode;
+use crate::code::lookup::revision_to_run;
 use crate::code::put::newest;
 use crate::fault::{Fault, Refusal};
 use crate::loops;
@@ -69,11 +70,14 @@ pub(crate) fn hand_over(
     {
         return Ok(());
     }
-    // A task that has not started would have run the newest revision, or the one of a move.
+    // A task that no runner holds has the settings of the revision that it would run.
     let number = match row.state {
         TaskState::Delayed { .. } | TaskState::Waiting if is_v6 => match row.flow.is_unpinned {
             true => code.row.revision,
-            false => code.row.revision_for(row.revision),
+            false => {
+                let moved = code.row.revision_for(row.revision);
+                revision_to_run(&state.rows, code.id, &code.row, moved)?
+            }
         },
         _ => row.revision,
     };
@@ -92,20 +96,26 @@ pub(crate) fn hand_over(
     let fate =
         row.only_source().map(|source| source::fate(state, row, result, source)).transpose()?;
     let fate = fate.flatten().unwrap_or_default();
-    let mut send = |state: &mut State, row: &mut TaskRow, to: &Destination, message, is_hook| {
-        // A hook gets the job's own arguments, and must outlive the job's family.
-        let is_checked = is_hook && is_v6 && unfit::has_fit(row);
-        let family = family::passed_on(id, row).filter(|_| !is_hook);
-        let mut options = TaskOptions { is_checked, ..TaskOptions::default() };
-        match row.flow.inherits_key {
-            true => options.inherited_key = row.flow.key.clone(),
-            false => options.key = row.flow.key.clone(),
-        }
-        let for_task =
-            ForTask { label: row.label.clone(), options, env: Vec::new(), parent: Some(id), family };
-        let handed = forward(state, &mut project, to, message, for_task)?;
-        Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
-    };
+    let mut send =
+        |state: &mut State, row: &mut TaskRow, to: &Destination, message, is_hook: bool| {
+            // A hook gets the job's own arguments, and must outlive the job's family.
+            let is_checked = is_hook && is_v6 && unfit::has_fit(row);
+            let family = family::passed_on(id, row).filter(|_| !is_hook);
+            let mut options = TaskOptions { is_checked, ..TaskOptions::default() };
+            match row.flow.inherits_key {
+                true => options.inherited_key = row.flow.key.clone(),
+                false => options.key = row.flow.key.clone(),
+            }
+            let for_task = ForTask {
+                label: row.label.clone(),
+                options,
+                env: Vec::new(),
+                parent: Some(id),
+                family,
+            };
+            let handed = forward(state, &mut project, to, message, for_task)?;
+            Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
+        };
     if let Some(to) = settings
         .scheduling
         .on_success
@@ -130,7 +140,9 @@ pub(crate) fn hand_over(
         End::TimedOut => ("on_failure", &settings.scheduling.on_failure, "timeout"),
         _ => ("on_failure", &settings.scheduling.on_failure, "error"),
     };
-    if let Some(to) = hook.clone().filter(|_| is_cancelled || !row.cancelled && row.retries_left == 0) {
+    if let Some(to) =
+        hook.clone().filter(|_| is_cancelled || !row.cancelled && row.retries_left == 0)
+    {
         for message in exhausted(state, (id, row), ran, &fate)? {
             let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);
             if let Err(rejection) = send(state, row, &to, message, true)? {
@@ -207,7 +219,8 @@ fn labelled(
     extras.attributes.retain(|attribute| !attribute.name.to_ascii_lowercase().starts_with(PREFIX));
     let (task, code) = (id.to_string(), row.code_name.as_str());
     extras.attributes.extend([own("task_id", &task), own("code", code), own("state", end)]);
-    extras.attributes.extend(error.filter(|it| !it.is_empty() || end != "cancelled").map(|it| own("error", it)));
+    let error = error.filter(|error| !error.is_empty() || end != "cancelled");
+    extras.attributes.extend(error.map(|error| own("error", error)));
     if row.flow.supersession.revoked == Some(Revoked::Superseded) {
         extras.attributes.push(own("superseded", "true"));
     }

@@ -24,7 +24,8 @@ pub(super) fn check(
 ) -> Result<(), Refusal> {
     bounds(state).check_payload(payload)?;
     if row.source.is_some() || !row.messages.is_empty() {
-        let why = "The payload of this task is a message of a queue. Post a corrected message instead";
+        let why =
+            "The payload of this task is a message of a queue. Post a corrected message instead";
         return Err(Rejection::setting(why).into());
     }
     if let Some((task, found)) = unfinished

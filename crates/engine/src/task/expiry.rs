@@ -51,8 +51,9 @@ pub(crate) fn disarm(state: &mut State, id: TaskId, row: &TaskRow) {
 
 /// Whether the task must end instead of waiting for a runner.
 pub(super) fn applies(row: &TaskRow) -> bool {
-    let has_started = row.attempts.iter().any(|attempt| attempt.started_at.is_some())
-        && row.flow.outcome.unfit_attempts < row.attempt();
+    let unstarted = row.attempts.iter().filter(|attempt| attempt.started_at.is_none()).count();
+    // An attempt whose arguments did not fit has not called the function.
+    let has_started = row.attempt() - unstarted as u32 > row.flow.outcome.unfit_attempts;
     row.flow.is_overdue && !row.cancelled && !has_started
 }
 

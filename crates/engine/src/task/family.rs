@@ -1,7 +1,7 @@
 //! Finds and cancels the descendants of a superseded job, in bounded steps. Needs cluster version 6.
 //!
 //! Invariants: a descendant is listed exactly while it is unfinished and not revoked; a revoked task
-//! starts nothing, and whatever another one starts has a higher id, so one pass finds all of them.
+//! starts nothing; the steps go on until none is listed.
 
 use bessemer_model::{ClusterVersion, Millis, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
@@ -23,7 +23,7 @@ const PAUSE: Millis = Millis(10);
 /// The family of the tasks that this one starts.
 pub(crate) fn passed_on(id: TaskId, row: &TaskRow) -> Option<TaskId> {
     let own = row.flow.supersession;
-    own.number.map(|_| row.original.unwrap_or(id)).or(own.family)
+    own.family.or(own.number.map(|_| row.original.unwrap_or(id)))
 }
 
 /// `passed_on` of the task `starter`, if that is still kept. What a batch starts belongs to no
@@ -53,20 +53,29 @@ pub(crate) fn leave(state: &mut State, id: TaskId, row: &TaskRow) {
     }
 }
 
-/// Starts to cancel the descendants of a job.
-pub(super) fn cancel(state: &mut State, family: TaskId) -> Result<(), Fault> {
-    schedule(state, family, &family_prefix(family))
+/// Whether a newer job has replaced the family's, as far as the history still shows.
+pub(super) fn is_superseded(state: &State, family: TaskId) -> Result<bool, Fault> {
+    let own = state.find_task(family)?.map(|row| row.flow.supersession);
+    Ok(own.is_some_and(|own| own.number.is_some() && !own.is_remembered))
 }
 
-/// Sets the timer for the next step, unless no task is listed from the key `from` on.
-fn schedule(state: &mut State, family: TaskId, from: &[u8]) -> Result<(), Fault> {
-    let end = end_of(&family_prefix(family));
-    if let Some((first, _)) = state.rows.list(Table::Index, from, &end, 1)?.pop() {
-        // After the entry's target, so that a large family never holds log time back.
-        let due = state.target.max(state.now()).after(PAUSE);
-        state.insert_timer(&Timer::Family { due, family }, first);
-    }
-    Ok(())
+/// Starts to cancel the descendants of a job. It may have none yet: the job itself can be the sender
+/// of this request, which may submit further tasks.
+pub(super) fn cancel(state: &mut State, family: TaskId) {
+    schedule(state, family, family_prefix(family));
+}
+
+fn schedule(state: &mut State, family: TaskId, from: Vec<u8>) {
+    // After the entry's target, so that a large family never holds log time back.
+    let due = state.target.max(state.now()).after(PAUSE);
+    state.insert_timer(&Timer::Family { due, family }, from);
+}
+
+/// Cancels a listed descendant, and the group that its family has started it in.
+pub(super) fn revoke(state: &mut State, id: TaskId, row: TaskRow) -> Result<(), Fault> {
+    let group = row.flow.group.as_ref().map(|link| link.id).zip(row.flow.supersession.family);
+    cancel::revoke(state, id, row, Revoked::Superseded)?;
+    group.map_or(Ok(()), |(group, family)| task_group::supersede(state, group, family))
 }
 
 /// Settles `Timer::Family`. Returns what it took of `budget`.
@@ -77,27 +86,30 @@ pub(crate) fn come_due(
     budget: usize,
 ) -> Result<usize, Fault> {
     let prefix = family_prefix(family);
-    let mut from = state.rows.get(Table::Index, &timer.key())?.unwrap_or_else(|| prefix.clone());
+    let (end, count) = (end_of(&prefix), budget.min(TASKS_PER_STEP));
+    let from = state.rows.get(Table::Index, &timer.key())?.unwrap_or_else(|| prefix.clone());
     state.remove_timer(timer);
-    let listed = state.rows.list(Table::Index, &from, &end_of(&prefix), budget.min(TASKS_PER_STEP))?;
+    let listed = state.rows.list(Table::Index, &from, &end, count)?;
     for (key, _) in &listed {
         let id = TaskId(number_at(key, prefix.len())?);
         let missing = || Fault::corrupt("a descendant is missing", key);
         let row = state.find_task(id)?.ok_or_else(missing)?;
         // The sweep of a deleted project removes the rest.
         if state.has_ended(row.project)? {
-            return Ok(1);
+            return Ok(listed.len());
         }
-        // A pending retry ends with the task that submitted it.
-        if row.ended_at.is_none() {
-            task_group::revoke_with(state, &row)?;
-            cancel::revoke(state, id, row, Revoked::Superseded)?;
-        }
-        from.clone_from(key);
+        revoke(state, id, row)?;
     }
     // Later timers and commands of this entry must see the consequences.
     callback::create_due(state)?;
     overlap::follow(state)?;
-    schedule(state, family, &from)?;
+    let from = listed.last().map_or(&from, |(key, _)| key);
+    // A task that `replace` has brought into the family keeps its id, which may have been passed.
+    for start in [from, &prefix] {
+        if let Some((next, _)) = state.rows.list(Table::Index, start, &end, 1)?.pop() {
+            schedule(state, family, next);
+            break;
+        }
+    }
     Ok(listed.len().max(1))
 }

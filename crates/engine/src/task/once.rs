@@ -83,14 +83,14 @@ pub(super) fn find_number(
     value: &str,
     number_min: u64,
 ) -> Result<Option<TaskId>, Fault> {
+    // Names that were separate functions before they became aliases may each have a number.
+    let mut highest = None;
     for name in aliases::names(state, project, code)? {
-        if let Some(found) = get(state, project, &key(project, &name, NUMBERED, value))?
-            && number_at(&found, 8)? >= number_min
-        {
-            return Ok(Some(TaskId(number_at(&found, 0)?)));
+        if let Some(found) = get(state, project, &key(project, &name, NUMBERED, value))? {
+            highest = highest.max(Some((number_at(&found, 8)?, number_at(&found, 0)?)));
         }
     }
-    Ok(None)
+    Ok(highest.filter(|(number, _)| *number >= number_min).map(|(_, id)| TaskId(id)))
 }
 
 /// Forgets the number of a unique value, and returns the job that had it.

@@ -39,6 +39,10 @@ pub(crate) fn apply(
         let is_child = state.attempt.is_some() && task.options.retry_of.is_none();
         let early = task.options.early_id;
         let (id, existed) = match known {
+            // An earlier task of this command may be the newest job by now.
+            Some(id) if task.options.supersede.is_some() => {
+                (once::find(state, project, &task)?.unwrap_or(id), true)
+            }
             Some(id) => (id, true),
             None => change(state, project, task)?,
         };
@@ -161,6 +165,7 @@ fn change(state: &mut State, project: u64, mut task: NewTask) -> Result<(TaskId,
             false => supersede::take_over(state, project, &task)?,
         }
     }
+    supersede::make_way(state, project, &task)?;
     unique::follow_alias(state, project, &mut task)?;
     let mut code = unknown::open(state, project, &task.code)?;
     let (unique, parent_id) = (task.options.unique.take(), task.options.retry_of);

@@ -4,7 +4,7 @@
 //! Invariant: of the unfinished tasks of a value, all but the newest job's are revoked.
 
 use bessemer_model::work::NewTask;
-use bessemer_model::{Rejection, TaskId};
+use bessemer_model::{ClusterVersion, Rejection, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::code::aliases;
@@ -32,7 +32,7 @@ pub(super) fn take_over(state: &mut State, project: u64, task: &NewTask) -> Resu
     let value = &task.options.unique.as_ref().expect("it was checked").value;
     for name in aliases::names(state, project, &task.code)? {
         if let Some(job) = once::forget_number(state, project, &name, value)? {
-            family::cancel(state, job)?;
+            family::cancel(state, job);
         }
         // The end of a successor makes its predecessor the newest, so this runs at most twice.
         while let Some((id, row)) = unique::unfinished(state, project, &name, value)?
@@ -45,9 +45,36 @@ pub(super) fn take_over(state: &mut State, project: u64, task: &NewTask) -> Resu
     Ok(())
 }
 
-/// The job that has superseded that of `row`, if there is one.
+/// Cancels the tasks of a unique value that belong to a superseded job, ahead of their turn.
+/// Otherwise they would stand for the new task, and then be cancelled. No function's row may be on
+/// loan.
+pub(super) fn make_way(state: &mut State, project: u64, task: &NewTask) -> Result<(), Fault> {
+    let unique = task.options.unique.as_ref().filter(|_| task.options.retry_of.is_none());
+    let Some(unique) = unique.filter(|_| state.is_at_least(ClusterVersion::V6)) else {
+        return Ok(());
+    };
+    for name in aliases::names(state, project, &task.code)? {
+        while let Some((id, row)) = unique::unfinished(state, project, &name, &unique.value)?
+            && row.flow.supersession.revoked.is_none()
+            && let Some(job) = row.flow.supersession.family
+            && family::is_superseded(state, job)?
+        {
+            family::revoke(state, id, row)?;
+        }
+    }
+    Ok(())
+}
+
+/// The job that has superseded that of `row`, or its ancestor, if there is one.
 pub(super) fn winner(state: &State, row: &TaskRow) -> Result<Option<TaskId>, Fault> {
-    let higher = row.flow.supersession.number.and_then(|number| number.checked_add(1));
+    let own = row.flow.supersession;
+    let ancestor = own.family.map(|job| state.find_task(job)).transpose()?.flatten();
+    let job = ancestor.as_ref().unwrap_or(row);
+    let higher = match job.flow.supersession.number {
+        Some(number) => number.checked_add(1),
+        // Every number wins against a job without one.
+        None => (own.revoked == Some(Revoked::Superseded)).then_some(0),
+    };
     let Some(higher) = higher else { return Ok(None) };
-    once::find_number(state, row.project, &row.code_name, &row.flow.unique, higher)
+    once::find_number(state, job.project, &job.code_name, &job.flow.unique, higher)
 }

@@ -39,10 +39,14 @@ pub(crate) fn delay(
     mut row: TaskRow,
     ran: Ran,
 ) -> Result<(), Fault> {
-    let is_over = row.again.is_some() || link::is_cancelled(state, row.project, &row.flow.reference)?;
+    let is_over =
+        row.again.is_some() || link::is_cancelled(state, row.project, &row.flow.reference)?;
     if !has_fit(&row) || row.source.is_some() || is_over {
         return life::finish(state, code, id, row, ran);
     }
+    let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
+    // The report of its start may not have arrived.
+    attempt.started_at.get_or_insert(attempt.assigned_at);
     let doublings = row.flow.outcome.unfit_attempts.min(16);
     row.flow.outcome.unfit_attempts = row.flow.outcome.unfit_attempts.saturating_add(1);
     if expiry::applies(&row) {
@@ -54,8 +58,8 @@ pub(crate) fn delay(
     (row.state, row.in_line_since) = (TaskState::Delayed { until }, until);
     (row.flow.outcome.is_unfit, row.message) = (true, ran.message);
     state.rows.put(Table::Index, key_of(id, &row).expect("it is unfit"), Vec::new());
-    // A move that came while it ran applies now.
-    code.row.apply_move(&mut row);
+    // Its own revision will never fit, so it takes the newest one when its delay is over.
+    row.flow.is_unpinned = true;
     suspension::enter(state, code, id, row)
 }
 

@@ -20,6 +20,7 @@ use crate::stats::tasks as stats;
 use crate::step::journal;
 use crate::stream;
 use crate::tables::number_at;
+use crate::tables::supersede::Supersession;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
 use crate::task::life::{self, Fresh};
@@ -52,7 +53,9 @@ pub(crate) fn check_absent(task: &NewTask) -> Result<(), Rejection> {
         return Err(Rejection::setting(why));
     }
     if task.options.supersede.is_some() {
-        return Err(Rejection::setting("Only a task that is submitted directly can have supersede"));
+        return Err(Rejection::setting(
+            "Only a task that is submitted directly can have supersede",
+        ));
     }
     let why = "Only a submitted task can be unique. For a schedule, set overlap";
     task.options.unique.as_ref().map_or(Ok(()), |_| Err(Rejection::setting(why)))
@@ -148,7 +151,8 @@ fn replace(
     family::leave(state, id, &row);
     // A job with a lower number must still lose.
     if row.flow.supersession.number.is_some() && new.flow.once.is_empty() {
-        new.flow.supersession = row.flow.supersession;
+        let family = family::passed_on(id, &row);
+        new.flow.supersession = Supersession { family, ..row.flow.supersession };
     }
     new.flow.early_ids = std::mem::take(&mut row.flow.early_ids);
     code.row.apply_move(&mut row);

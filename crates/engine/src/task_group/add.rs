@@ -31,8 +31,8 @@ use crate::state::{OpenProject, State};
 use crate::tables::lineage::Child;
 use crate::tables::number_at;
 use crate::tables::task_group::{self as keys, GroupRow, Identity};
-use crate::task::children;
 use crate::task::submit::{check_room, check_task};
+use crate::task::{children, family};
 use crate::task_group::lookup::{member, named, usage_in};
 
 pub(super) fn create(
@@ -278,6 +278,7 @@ fn begin(state: &mut State, project: &OpenProject, mut new: NewGroup) -> Result<
         started_by: children::parent(state),
         waiter: None,
         callback_options: new.callback_options,
+        family: family::of_starter(state, children::parent(state))?,
         revoked: None,
     }))
 }

@@ -53,7 +53,7 @@ fn create(
     let message = NewMessage { body, extras, ..NewMessage::default() };
     let CallbackOptions { accepts_unknown, inherited_key } = group.callback_options.clone();
     let options = TaskOptions { accepts_unknown, inherited_key, ..TaskOptions::default() };
-    let family = crate::task::family::of_starter(state, group.started_by)?;
+    let family = group.family;
     let for_task = ForTask { label: group.name.clone(), options, family, ..ForTask::default() };
     let callback = match forward(state, &mut project, to, message, for_task)? {
         Ok(callback) => callback,

@@ -2,6 +2,7 @@
 //!
 //! One pass is enough: a cancelled group gains no member, and a cancelled task is not retried.
 
+use bessemer_model::TaskId;
 use bessemer_model::work::task_group::{GroupRef, GroupState, MemberState, TaskGroupId};
 
 use super::open::OpenGroup;
@@ -9,7 +10,7 @@ use super::{closed, find, next_step};
 use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
 use crate::tables::supersede::Revoked;
-use crate::tables::task::{TaskRow, key};
+use crate::tables::task::key;
 use crate::tables::task_group::GroupRow;
 use crate::task;
 use crate::task_group::lookup::{MemberQuery, members, with_id};
@@ -35,12 +36,11 @@ pub(super) fn change(state: &mut State, mut group: OpenGroup) -> Result<(), Faul
     group.save(state)
 }
 
-/// Cancels the group of a superseded member, so that it creates no callback. A group that another
-/// task has started goes on.
-pub(crate) fn revoke_with(state: &mut State, member: &TaskRow) -> Result<(), Fault> {
-    let Some(link) = &member.flow.group else { return Ok(()) };
-    let Some(row) = with_id(&state.rows, link.id)? else { return Ok(()) };
-    if row.state.has_ended() || row.started_by != member.flow.started_by {
+/// Cancels the group of a superseded member, so that it creates no callback. A group that was not
+/// started by the member's `family` goes on.
+pub(crate) fn supersede(state: &mut State, id: TaskGroupId, family: TaskId) -> Result<(), Fault> {
+    let Some(row) = with_id(&state.rows, id)? else { return Ok(()) };
+    if row.state.has_ended() || row.family != Some(family) {
         return Ok(());
     }
     change(state, OpenGroup::of(GroupRow { revoked: Some(Revoked::Superseded), ..row }))

@@ -29,7 +29,7 @@ use crate::tables::task_group::{GroupRow, Step};
 use crate::task_group::lookup::{named, stored};
 use open::OpenGroup;
 
-pub(crate) use cancel::revoke_with;
+pub(crate) use cancel::supersede;
 
 /// Members that one step cancels, deletes or retries, and the time until the next.
 const MEMBERS_PER_STEP: usize = 100;

@@ -30,6 +30,7 @@ use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
 use crate::state::{OpenProject, State};
 use crate::step::reopen;
+use crate::tables::supersede::Revoked;
 use crate::tables::task::{HandedTo, TaskRow};
 use crate::tables::task_group::{self as keys, GroupRow};
 use crate::tables::task_group_retry::{GroupRetry, LinkedGroup, RetryProgress};
@@ -68,6 +69,9 @@ pub(super) fn check(
             Some(_) => Ok(Some(retry.id)),
             None => refuse("has been retried, and its retry was deleted"),
         };
+    }
+    if source.revoked == Some(Revoked::Superseded) {
+        return refuse("was superseded with the job that had started it");
     }
     if source.idle_since.is_none() {
         return Err(Rejection::TaskGroupBusy { group: source.name.clone() }.into());
