@@ -163,6 +163,9 @@ class ScheduleTest(ProjectTest):
         self.assertEqual(self.ok(self.call("GET", f"{self.v1}/schedules"))["schedules"], [])
 
     def test_the_number_of_schedules_is_a_quota(self):
+        project = self.ok(self.call("GET", self.v1))
+        self.assertEqual(project["quota"]["schedules_max"], 10_000)
+        self.set_quota("--schedules-max", "100")
         many = {"schedules": [{"task": {"code": "report"}, "start_at_ms": START_MS}] * 100}
         self.ok(self.call("POST", f"{self.v1}/schedules", many))
         refused = self.create(start_at_ms=START_MS)
