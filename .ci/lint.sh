@@ -2,6 +2,7 @@
 # Linters for Python, shell and JavaScript. Sourced by ./dev. Files in .ci/lint-exempt.txt are not checked.
 
 LINT_VENV=$CACHE/venv-lint
+PIPELINE=examples/document-pipeline
 CONSOLE_PREFIX=$CACHE/console-tools
 CONSOLE_TOOLS=(biome=2.4.10 typescript=5.9.3)
 
@@ -40,8 +41,16 @@ lint_ruff() { new_python | xargs -r -d '\n' "$LINT_VENV/bin/ruff" check --no-cac
 
 # One file at a time: scripts in different folders may have the same name.
 lint_mypy() {
-  { new_python_tools | sed '\#^sdk/python/src/#d'; echo sdk/python/src/bessemer; } |
+  { new_python_tools | sed -E "\#^(sdk/python/src|$PIPELINE)/#d"; echo sdk/python/src/bessemer; } |
     xargs -d '\n' -n 1 "$LINT_VENV/bin/mypy" --cache-dir "$CACHE/mypy"
+}
+
+# As its reader would check it: with its tests, the types of its packages, and none of our settings.
+lint_pipeline() {
+  local venv=$LINT_VENV/document-pipeline
+  make_venv "$venv" "$PIPELINE/requirements.txt"
+  MYPYPATH=sdk/python/src "$LINT_VENV/bin/mypy" --config-file= --strict --follow-imports=silent \
+    --python-executable "$venv/bin/python3" --cache-dir "$CACHE/mypy/document-pipeline" "$PIPELINE"
 }
 
 lint_shell() { new_shell | xargs -r -d '\n' shellcheck; }
@@ -87,6 +96,7 @@ lint() {
   step "Python syntax" 5 check_python
   step "ruff" 2 lint_ruff
   step "mypy" 15 lint_mypy
+  step "mypy of the document pipeline" 30 lint_pipeline
   step "generated SDK files" 1 python3 -B "$ROOT/sdk/generate" --check
   step "SDK references" 5 sdk_references --check
   step "shellcheck" 5 lint_shell

@@ -21,6 +21,7 @@ celery           1500 optimized celery_long
 celery-applications 500 optimized celery_applications_long
 incidents        1500 optimized incidents_long
 outbox            600 optimized outbox_long
+document-pipeline 120 optimized document_pipeline_long
 model             600 none      model_long
 simulator        4500 none      simulator_long
 schedules         120 none      slots_long
@@ -214,6 +215,7 @@ python_long() {
 backups_long() { run_pytest 600 "$ROOT/tests/operations/backup_nightly.py"; }
 beanstalkd_long() { BEANSTALKD_SEEDS=200 run_pytest 1800 "$ROOT/tests/operations/test_beanstalkd_differential.py"; }
 outbox_long() { OUTBOX_FAULTS=long run_pytest 3600 "$ROOT/tests/sdk_python/test_outbox_faults.py" -rP; }
+document_pipeline_long() { run_pytest 900 "$ROOT/tests/sdk_python/test_document_pipeline.py" -rP; }
 openapi_long() { OPENAPI_EXAMPLES=200 run_pytest 3600 "$ROOT/tests/operations/test_openapi.py" -m nightly; }
 
 # The oldest and the newest Python that the SDK supports.

@@ -17,6 +17,7 @@ from test_task_failover import sdk_image
 from testkit import ClusterTest, binary, execute, own_environment, wait_until
 from testkit import engine as containers
 from testkit.cases import temporary_directory
+from testkit.ports import free_ports
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 HOLDING_FFMPEG = """#!/bin/sh
@@ -105,6 +106,13 @@ class Applications(Example):
         self.start(1)
         self.follow("order-approval", blocks("order-approval", "sh run"))
         self.assertEqual(len(self.tasks("code=ship")), 2)
+
+    @pytest.mark.slow
+    def test_document_pipeline(self) -> None:
+        self.start(1)
+        port = free_ports(2)
+        ports = f"WEB_PORT={port} LLM_PORT={port + 1}\n"
+        self.follow("document-pipeline", [ports, *blocks("document-pipeline", "sh run")])
 
     @pytest.mark.slow
     def test_notifications(self) -> None:
