@@ -31,13 +31,13 @@ enum Subject<'a> {
     Schedule(ScheduleId),
 }
 
-/// A function's tasks can use up its shared limit or pause it, which affects other functions.
+/// A function's tasks can use up its shared limits or pause them, which affects other functions.
 fn may_join(
     caller: &Caller,
     project: &ProjectId,
     policy: &PolicyPatch,
 ) -> Result<(), ServiceError> {
-    policy.limit.iter().flatten().try_for_each(|name| caller.may_do(Deploy, project, name))
+    policy.limit_names().try_for_each(|name| caller.may_do(Deploy, project, name))
 }
 
 impl Service {

@@ -62,12 +62,12 @@ pub(crate) fn change(state: &mut State, code: &mut OpenCode, patch: &LimitsPatch
 }
 
 /// Counts a start towards the code's rate limit. The caller saves the code.
-pub(crate) fn charge(state: &mut State, code: &mut OpenCode, task: &TaskRow) {
+pub(crate) fn charge(state: &mut State, code: &mut OpenCode, task: &TaskRow, cost: u64) {
     let Some(rate) = code.row.flow.limits.rate else { return };
     if task.source.is_some() && mutants::on(Mutant::QueueWorkerSkipsRate) {
         return;
     }
-    code.row.flow.bucket.charge(rate, state.now());
+    code.row.flow.bucket.charge(rate, cost, state.now());
     throttle(state, code);
 }
 

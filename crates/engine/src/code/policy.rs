@@ -1,11 +1,11 @@
-//! A function's policy: its shared limit, its bound on unfinished tasks, and its retention.
+//! A function's policy: its shared limits, its bound on unfinished tasks, and its retention.
 //!
 //! Invariant: a shared limit lists exactly the functions that link to it.
 
-use bessemer_model::Rejection;
 use bessemer_model::limits::LIMIT_FUNCTIONS_MAX;
 use bessemer_model::rejection::Quotum;
 use bessemer_model::work::PolicyPatch;
+use bessemer_model::{Millis, Rejection};
 
 use crate::apply::work::OpenCode;
 use crate::code::limits::start_review;
@@ -24,12 +24,13 @@ pub(super) fn check(
     patch: &PolicyPatch,
 ) -> Result<(), Refusal> {
     patch.check().map_err(Rejection::setting)?;
-    let Some(Some(name)) = &patch.limit else { return Ok(()) };
-    let functions = OpenLimit::named(state, project, name)?.row.functions;
-    if functions.len() >= LIMIT_FUNCTIONS_MAX && !code.is_some_and(|it| functions.contains(&it.id))
-    {
-        let (what, limit) = (Quotum::LimitFunctions, LIMIT_FUNCTIONS_MAX as u64);
-        return Err(Rejection::OverQuota { what, limit }.into());
+    for name in patch.limit_names() {
+        let functions = OpenLimit::named(state, project, name)?.row.functions;
+        let is_listed = code.is_some_and(|code| functions.contains(&code.id));
+        if functions.len() >= LIMIT_FUNCTIONS_MAX && !is_listed {
+            let (what, limit) = (Quotum::LimitFunctions, LIMIT_FUNCTIONS_MAX as u64);
+            return Err(Rejection::OverQuota { what, limit }.into());
+        }
     }
     Ok(())
 }
@@ -51,12 +52,20 @@ pub(super) fn change(
         return Ok(());
     }
     leave(state, code)?;
-    code.row.policy.link = None;
-    if let Some(name) = after.limit {
-        let mut open = OpenLimit::find(state, project, &name)?.expect("it was checked");
+    code.row.policy.links.clear();
+    let has_several = patch.limit_names().nth(1).is_some();
+    for name in patch.limit_names() {
+        let mut open = OpenLimit::find(state, project, name)?.expect("it was checked");
         open.row.functions.push(code.id);
-        let (limit, limits, is_closed) = (open.number, open.row.limits, open.row.is_closed);
-        code.row.policy.link = Some(Link { limit, name, limits, is_closed, turn: 0 });
+        code.row.policy.links.push(Link {
+            limit: open.number,
+            name: name.into(),
+            limits: open.row.limits,
+            is_closed: open.row.is_closed_to(code.id),
+            turn: 0,
+            closed_at: if has_several { state.now() } else { Millis::ZERO },
+            unused_claims: 0,
+        });
         open.save(state);
     }
     start_review(state, code);
@@ -72,9 +81,11 @@ pub(super) fn forget(state: &mut State, code: &OpenCode) -> Result<(), Fault> {
 }
 
 fn leave(state: &mut State, code: &OpenCode) -> Result<(), Fault> {
-    let Some(link) = &code.row.policy.link else { return Ok(()) };
-    let mut open = OpenLimit::stored(state, link.limit)?;
-    open.row.functions.retain(|id| *id != code.id);
-    open.save(state);
+    for link in &code.row.policy.links {
+        let mut open = OpenLimit::stored(state, link.limit)?;
+        open.row.functions.retain(|id| *id != code.id);
+        open.end_claim_of(state, code.id);
+        open.save(state);
+    }
     Ok(())
 }

@@ -79,7 +79,7 @@ pub(crate) fn left(
     };
     if rest == 0 {
         window.since = None;
-    } else if exit == Exit::Started {
+    } else if exit != Exit::Removed {
         let mut heads = Vec::new();
         for priority in Priority::ALL {
             let prefix = task::waiting(id, priority, &task.pool);

@@ -16,24 +16,27 @@ use crate::tables::{number_at, usage};
 const RULE: Rule = Rule::TaskKeys;
 
 pub(super) fn count_task(checker: &mut Checker<'_>, row: &TaskRow) {
-    let Some(number) = row.flow.permit else { return };
-    checker.count(&limit::key(number), &[("running", 1)]);
-    if !row.flow.key.is_empty() {
-        checker.count(&limit::shared_key(number, &row.flow.key_name()), &[("running", 1)]);
+    for &number in &row.flow.permits {
+        checker.count(&limit::key(number), &[("running", 1)]);
+        if !row.flow.key.is_empty() {
+            checker.count(&limit::shared_key(number, &row.flow.key_name()), &[("running", 1)]);
+        }
     }
 }
 
 pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
     checker.each(Table::Row, b"c", |checker, key, value| {
-        let Some(link) = CodeRow::decode(value)?.policy.link else { return Ok(()) };
-        let id = CodeId(number_at(key, 1)?);
-        checker.count(&limit::key(link.limit), &[("functions", 1)]);
-        let row = checker.row(&limit::key(link.limit)).map(LimitRow::decode).transpose()?;
-        let agrees = row.is_some_and(|row| {
-            row.functions.contains(&id)
-                && (row.name, row.limits, row.is_closed) == (link.name, link.limits, link.is_closed)
-        });
-        checker.ensure(agrees, RULE, key, "differs from its shared limit");
+        for link in CodeRow::decode(value)?.policy.links {
+            let id = CodeId(number_at(key, 1)?);
+            checker.count(&limit::key(link.limit), &[("functions", 1)]);
+            let row = checker.row(&limit::key(link.limit)).map(LimitRow::decode).transpose()?;
+            let agrees = row.is_some_and(|row| {
+                row.functions.contains(&id)
+                    && row.is_closed_to(id) == link.is_closed
+                    && (row.name, row.limits) == (link.name, link.limits)
+            });
+            checker.ensure(agrees, RULE, key, "differs from its shared limit");
+        }
         Ok(())
     });
     checker.each(Table::Row, b"(", |checker, key, value| {
@@ -42,13 +45,17 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
         let name = limit::name_key(row.project, &row.name);
         checker.require_value(RULE, Table::Row, &name, &number.to_be_bytes());
         projects.is_live(checker, row.project, RULE, key);
+        if let Some(claim) = row.claim {
+            let ends = row.wake_at.is_some() && row.functions.contains(&claim.code);
+            checker.ensure(ends, RULE, key, "has a claim without a timer or a function");
+        }
         if let Some(due) = row.wake_at {
             checker.require_timer(&Timer::Limit { due, limit: number });
         }
         Ok(())
     });
     checker.each(Table::Row, b"K", |checker, key, value| {
-        if let Some(number) = KeyRow::decode(value)?.listed_in {
+        for number in KeyRow::decode(value)?.listed_in {
             checker.count(&limit::shared_key(number, number_and_name(key)?.1), &[("functions", 1)]);
         }
         Ok(())
@@ -70,7 +77,7 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
         }
         for id in row.functions {
             let own = checker.row(&task_key::key(id, name)).map(KeyRow::decode).transpose()?;
-            let waits = own.is_some_and(|own| own.listed_in == Some(limit) && own.waiting > 0);
+            let waits = own.is_some_and(|own| own.listed_in.contains(&limit) && own.waiting > 0);
             checker.ensure(waits, RULE, key, "lists a function that has no waiting task");
         }
         Ok(())

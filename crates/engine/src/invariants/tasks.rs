@@ -67,7 +67,7 @@ pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
             let entry = by_message::key(row.project, *message, id);
             checker.require(Rule::TasksByMessage, Table::Index, &entry);
         }
-        checker.ensure(is_held || row.flow.permit.is_none(), Rule::Tasks, key, "keeps a permit");
+        checker.ensure(is_held || row.flow.permits.is_empty(), Rule::Tasks, key, "keeps a permit");
         limits::count_task(checker, &row);
         steps::count_task(checker, id, &row);
         super::streams::count_task(checker, id, &row);

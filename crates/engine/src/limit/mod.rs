@@ -2,6 +2,8 @@
 //!
 //! Invariant: a limit exists while a function uses it or a task holds one of its permits.
 
+pub(crate) mod charges;
+mod claims;
 pub(crate) mod key_settings;
 pub(crate) mod open;
 pub(crate) mod permits;
@@ -97,7 +99,8 @@ fn put(
     for id in row.functions.iter().filter(|_| row.limits != before) {
         let missing = || Fault::corrupt("a limit's function is missing", limit::key(open.number));
         let mut code = state.find_code(*id)?.ok_or_else(missing)?;
-        code.row.policy.link.as_mut().ok_or_else(missing)?.limits = row.limits;
+        let link = code.row.policy.links.iter_mut().find(|link| link.limit == open.number);
+        link.ok_or_else(missing)?.limits = row.limits;
         start_review(state, &mut code);
         state.save_code(&code)?;
     }
@@ -155,13 +158,16 @@ fn back_off(
 ) -> Result<(), Fault> {
     let (now, key) = (state.now(), &*task.flow.key_name());
     let extend = |backoff: &mut Backoff| backoff.extend(now, duration);
-    if let Some(number) = task.flow.permit {
+    for &number in &task.flow.permits {
         let mut open = OpenLimit::stored(state, number)?;
         if only_key {
-            return shared_keys::update(state, &open, key, |row| extend(&mut row.permits.backoff));
+            shared_keys::update(state, &open, key, |row| extend(&mut row.permits.backoff))?;
+        } else {
+            extend(&mut open.row.backoff);
+            open.save(state);
         }
-        extend(&mut open.row.backoff);
-        open.save(state);
+    }
+    if !task.flow.permits.is_empty() {
         return Ok(());
     }
     let mut code = state.code_of(task)?;

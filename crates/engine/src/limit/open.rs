@@ -4,11 +4,11 @@
 
 use bessemer_model::limits::LIMIT_NAME_BYTES_MAX;
 use bessemer_model::text::abridged;
-use bessemer_model::{Effect, Millis, Rejection};
+use bessemer_model::{CodeId, Effect, Millis, Rejection};
 
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
-use crate::tables::limit::{self, LimitRow};
+use crate::tables::limit::{self, Claim, LimitRow};
 use crate::tables::timer::Timer;
 
 pub(crate) struct OpenLimit {
@@ -43,17 +43,35 @@ impl OpenLimit {
         state.move_timer(&mut self.row.wake_at, due, |due| Timer::Limit { due, limit });
     }
 
-    pub fn save(mut self, state: &mut State) {
-        let (row, now) = (&mut self.row, state.now());
-        row.backoff = row.backoff.at(now);
-        let until = row.closed_until(now);
-        let is_closed = row.paused || until.is_some() || row.free_permits() == 0;
-        if std::mem::replace(&mut row.is_closed, is_closed) != is_closed {
-            state.stale_limits.extend(row.functions.iter().map(|id| (*id, "".into())));
-            // If it closes, slots that were meant for its other functions stay free.
-            state.effects.add(Effect::TasksWaiting);
+    /// The caller saves the limit.
+    pub fn set_claim(&mut self, state: &mut State, claim: Option<Claim>) {
+        let before = std::mem::replace(&mut self.row.claim, claim);
+        if before.map(|it| it.code) != claim.map(|it| it.code) {
+            self.mark_functions(state);
         }
-        self.wake_at(state, until);
+    }
+
+    /// Ends the claim of this function, if it has one. The caller saves the limit.
+    pub fn end_claim_of(&mut self, state: &mut State, code: CodeId) {
+        self.set_claim(state, self.row.claim.filter(|claim| claim.code != code));
+    }
+
+    fn mark_functions(&self, state: &mut State) {
+        state.stale_limits.extend(self.row.functions.iter().map(|id| (*id, "".into())));
+        // If it closes, slots that were meant for its other functions stay free.
+        state.effects.add(Effect::TasksWaiting);
+    }
+
+    pub fn save(mut self, state: &mut State) {
+        let now = state.now();
+        self.set_claim(state, self.row.claim_at(now));
+        let row = &mut self.row;
+        row.backoff = row.backoff.at(now);
+        let is_closed = row.paused || row.closed_until(now).is_some() || row.free_permits() == 0;
+        if std::mem::replace(&mut row.is_closed, is_closed) != is_closed {
+            self.mark_functions(state);
+        }
+        self.wake_at(state, self.row.next_wake(now));
         state.save_row(limit::key(self.number), self.row.clone());
     }
 }

@@ -1,7 +1,8 @@
 //! The keys of a shared limit, which count the tasks of all of its functions.
 //!
 //! A function's own row of a key has the waiting tasks, the turns and the timer that ends a wait.
-//! Invariant: a shared key lists exactly the functions whose row of the key has `listed_in`.
+//! Invariant: a shared key lists exactly the functions whose row of the key has its limit in
+//! `listed_in`.
 
 use bessemer_model::Millis;
 use bessemer_seam::kv::Table;
@@ -38,14 +39,22 @@ fn save(state: &mut State, limit: u64, key: &str, mut row: SharedKeyRow) {
     }
 }
 
-/// What keeps the key of the function's shared limit from starting a task, if it has one.
-pub(crate) fn limit(state: &State, code: &OpenCode, key: &str) -> Result<Option<KeyLimit>, Fault> {
-    let Some(link) = &code.row.policy.link else { return Ok(None) };
-    let row = open(state, (code.row.project, link.limit), key)?;
-    Ok(row.permits.limit(&link.limits, state.now()))
+/// The first of the function's shared limits under which the key may not start a task, and why.
+pub(crate) fn limit(
+    state: &State,
+    code: &OpenCode,
+    key: &str,
+) -> Result<Option<(u64, KeyLimit)>, Fault> {
+    for link in &code.row.policy.links {
+        let row = open(state, (code.row.project, link.limit), key)?;
+        if let Some(why) = row.permits.limit(&link.limits, state.now()) {
+            return Ok(Some((link.limit, why)));
+        }
+    }
+    Ok(None)
 }
 
-/// Lists the function under the shared key while it has waiting tasks of the key. Returns what
+/// Lists the function under the shared keys while it has waiting tasks of the key. Returns what
 /// holds them back there.
 pub(crate) fn follow(
     state: &mut State,
@@ -53,15 +62,24 @@ pub(crate) fn follow(
     key: &str,
     own: &mut KeyRow,
 ) -> Result<Option<KeyLimit>, Fault> {
-    let wanted = code.row.policy.link.as_ref().filter(|_| own.waiting > 0).map(|link| link.limit);
+    let links = code.row.policy.links.iter().filter(|_| own.waiting > 0);
+    let wanted = Vec::from_iter(links.map(|link| link.limit));
     let before = std::mem::replace(&mut own.listed_in, wanted);
-    for number in before.into_iter().chain(wanted).filter(|_| before != wanted) {
-        let mut row = open(state, (code.row.project, number), key)?;
-        row.functions.retain(|id| *id != code.id);
-        row.functions.extend((wanted == Some(number)).then_some(code.id));
-        save(state, number, key, row);
+    for number in before.iter().chain(&own.listed_in) {
+        let is_wanted = own.listed_in.contains(number);
+        if before.contains(number) != is_wanted {
+            let mut row = open(state, (code.row.project, *number), key)?;
+            row.functions.retain(|id| *id != code.id);
+            row.functions.extend(is_wanted.then_some(code.id));
+            save(state, *number, key, row);
+        }
     }
-    if wanted.is_some() { limit(state, code, key) } else { Ok(None) }
+    if own.listed_in.is_empty() {
+        return Ok(None);
+    }
+    let Some((closing, why)) = limit(state, code, key)? else { return Ok(None) };
+    own.listed_in.sort_by_key(|number| *number != closing);
+    Ok(Some(why))
 }
 
 /// Changes a key, and marks its functions if that changes what they wait for.

@@ -206,8 +206,8 @@ struct Code {
     id: CodeId,
     row: CodeRow,
     starts: u64,
-    /// Its shared limit, with the starts that it allows to all of its functions.
-    shared: Option<(u64, u64)>,
+    /// Its shared limits, each with the starts that it allows to all of its functions.
+    shared: Vec<(u64, u64)>,
     usage: WorkUsage,
 }
 
@@ -312,12 +312,10 @@ impl<'a> Census<'a> {
         let permits = row.concurrency_max.map_or(u64::MAX, u64::from).saturating_sub(row.calls());
         let starts = permits.min(row.flow.bucket.starts_at(row.flow.limits.rate, self.now));
         let starts = if row.policy.backoff.at(self.now).until().is_some() { 0 } else { starts };
-        let shared = match &row.policy.link {
-            Some(link) => {
-                Some((link.limit, limit::get(self.view, link.limit)?.starts_at(self.now)))
-            }
-            None => None,
-        };
+        let mut shared = Vec::new();
+        for link in &row.policy.links {
+            shared.push((link.limit, limit::get(self.view, link.limit)?.starts_at(self.now)));
+        }
         Ok(Some(Code { id, row, starts, shared, usage: usage.unwrap_or_default() }))
     }
 
@@ -347,12 +345,12 @@ impl<'a> Census<'a> {
         let left = |(limit, starts): (u64, u64)| {
             starts.saturating_sub(tally.of_limits.get(&limit).copied().unwrap_or(0))
         };
-        let ready = ready.min(code.shared.map_or(u64::MAX, left));
+        let ready = code.shared.iter().copied().map(left).fold(ready, u64::min);
         let (starts, slots) = tally.fill(kind, ready, slots_max);
         if let Some((of_runner, tasks)) = packing {
             tally.demand.busiest += (slots * of_runner).div_ceil(tasks) - slots;
         }
-        if let Some((limit, _)) = code.shared {
+        for &(limit, _) in &code.shared {
             *tally.of_limits.entry(limit).or_default() += starts;
         }
         tally.of_codes.insert(code.id, of_code + starts);
@@ -423,7 +421,7 @@ impl<'a> Census<'a> {
                 || flow.limited > 0
                 || code.row.window.is_some()
                 || code.row.policy.has_key_settings
-                || code.shared.is_some();
+                || !code.shared.is_empty();
             let of_keys = if has_limit && keyed > 0 { self.key_starts(code, pool)? } else { keyed };
             // A batch needs one slot, and each key at least one batch.
             let size = code.row.window.map_or(1, |window| u64::from(window.batching.size));
@@ -451,10 +449,10 @@ impl<'a> Census<'a> {
                 self.count(pool, |priority| task_key::queue(code.id, &name, priority, pool))?
             };
             let mut allowed = row.starts_at(&code.row.flow.limits, self.now);
-            if let Some(link) = &code.row.policy.link
-                && let Some(shared) = limit::find_key(self.view, link.limit, &name)?
-            {
-                allowed = allowed.min(shared.permits.starts_at(&link.limits, self.now));
+            for link in &code.row.policy.links {
+                if let Some(shared) = limit::find_key(self.view, link.limit, &name)? {
+                    allowed = allowed.min(shared.permits.starts_at(&link.limits, self.now));
+                }
             }
             starts += waiting.min(allowed);
         }

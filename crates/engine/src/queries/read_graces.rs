@@ -19,8 +19,8 @@ pub struct KeptTask {
     pub code: CodeId,
     pub code_name: CodeName,
     pub key: Box<str>,
-    /// The shared limit that it counts towards.
-    pub limit: Option<u64>,
+    /// The shared limits that it counts towards.
+    pub limits: Vec<u64>,
     /// Its length, counted from the end of the lease.
     pub grace: Millis,
 }
@@ -49,10 +49,11 @@ pub fn lost_runners(view: &dyn KvRead, project: u64) -> Result<Vec<LostRunner>, 
     Ok(found)
 }
 
-/// The shared limit of a code package, as in `KeptTask::limit`.
-pub fn limit_of(view: &dyn KvRead, id: CodeId) -> Result<Option<u64>, Fault> {
+/// The shared limit of a code package that has this name, as in `KeptTask::limits`.
+pub fn limit_of(view: &dyn KvRead, id: CodeId, name: &str) -> Result<Option<u64>, Fault> {
     let row = read(view, Table::Row, &code::key(id), CodeRow::decode)?;
-    Ok(row.and_then(|row| Some(row.policy.link.as_ref()?.limit)))
+    let mut links = row.into_iter().flat_map(|row| row.policy.links);
+    Ok(links.find(|link| *link.name == *name).map(|link| link.limit))
 }
 
 /// Whether the worker was lost recently, and holds no tasks any more.
@@ -82,7 +83,7 @@ fn kept_tasks(
         code: row.code,
         code_name: row.code_name,
         key: row.flow.key,
-        limit: row.flow.permit,
+        limits: row.flow.permits,
         grace,
     });
     Ok(kept.collect())

@@ -21,7 +21,7 @@ pub struct KeyView {
     pub running: u64,
     /// What holds back its waiting tasks.
     pub limit: Option<KeyLimit>,
-    /// `limit` is that of the key under the function's shared limit.
+    /// `limit` is that of the key under one of the function's shared limits.
     pub is_shared: bool,
     /// Its tasks have inherited it. Those that were given the same key are another entry.
     pub is_inherited: bool,
@@ -48,6 +48,8 @@ pub enum Obstacle {
     },
     /// Of a shared limit.
     Paused,
+    /// A shared limit keeps its next start for a function that waits for its other limits.
+    Claimed,
     Backoff {
         until: Millis,
     },
@@ -69,14 +71,18 @@ fn flow(view: &dyn KvRead, code: CodeId) -> Result<CodeFlow, Fault> {
     Ok(row.map(|row| row.flow).unwrap_or_default())
 }
 
+/// The shared limit whose key holds back the waiting tasks of a function's key, if any does.
+fn closing_limit(row: &task_key::KeyRow) -> Option<u64> {
+    row.listed_in.first().copied().filter(|_| row.waits_for_shared)
+}
+
 /// The row that holds back the waiting tasks of a function's key: its own, or that of its limit.
 fn closing(
     view: &dyn KvRead,
     key: &str,
     row: &task_key::KeyRow,
 ) -> Result<task_key::KeyRow, Fault> {
-    let shared =
-        row.listed_in.filter(|_| row.waits_for_shared).map(|it| limit::find_key(view, it, key));
+    let shared = closing_limit(row).map(|it| limit::find_key(view, it, key));
     Ok(shared.transpose()?.flatten().map_or_else(|| row.clone(), |shared| shared.permits))
 }
 
@@ -132,8 +138,7 @@ pub fn obstacle(
     let Some(row) = read(view, Table::Row, &code::key(code), CodeRow::decode)? else {
         return Ok(None);
     };
-    let (link, own) =
-        (row.policy.link.as_ref(), task_key::find(view, code, key)?.unwrap_or_default());
+    let own = task_key::find(view, code, key)?.unwrap_or_default();
     let filling = |waiting, until| {
         row.window.map(|window| Obstacle::Batch { waiting, size: window.batching.size, until })
     };
@@ -141,7 +146,8 @@ pub fn obstacle(
         return Ok(filling(row.waiting - row.flow.waiting, until).map(|it| (it, None)));
     }
     if own.closed.is_now() {
-        let (link, closing) = (link.filter(|_| own.waits_for_shared), closing(view, key, &own)?);
+        let link = closing_limit(&own).and_then(|limit| row.policy.link(limit));
+        let closing = closing(view, key, &own)?;
         let (limits, running) =
             (link.map_or(&row.flow.limits, |link| &link.limits), closing.running);
         let obstacle = match closing.closed_by(own.wake_at) {
@@ -161,9 +167,17 @@ pub fn obstacle(
         return Ok(Some((Obstacle::Backoff { until }, None)));
     }
     let waiting = row.waiting - row.flow.limited;
-    if let Some(link) = link.filter(|link| link.is_closed) {
-        let shared = limit::get(view, link.limit)?;
+    let mut closed = Vec::new();
+    for link in row.policy.links.iter().rev().filter(|link| link.is_closed) {
+        closed.push(limit::get(view, link.limit)?);
+    }
+    // The one that is likely to stay closed the longest.
+    let longest = closed.into_iter().max_by_key(|it| {
+        (it.paused, it.backoff.until(), it.free_permits() == 0, it.is_closed, it.wake_at)
+    });
+    if let Some(shared) = longest {
         let obstacle = match (shared.backoff.until(), shared.concurrency_max) {
+            _ if !shared.is_closed => Some(Obstacle::Claimed),
             _ if shared.paused => Some(Obstacle::Paused),
             (Some(until), _) => Some(Obstacle::Backoff { until }),
             (None, Some(max)) if shared.free_permits() == 0 => Some(Obstacle::Concurrency { max }),

@@ -28,7 +28,7 @@ pub struct LimitView {
     pub functions: Vec<CodeName>,
 }
 
-/// A function's place among those of its shared limit.
+/// A function's place among those of a shared limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Turn {
     /// Identifies the limit.
@@ -91,10 +91,10 @@ pub fn all(view: &dyn KvRead, project: &ProjectId) -> Result<Vec<LimitView>, Fau
     numbers.into_iter().map(|number| limit_view(view, number?)).collect()
 }
 
-/// `None` if the function has no shared limit.
-pub fn turn(view: &dyn KvRead, code: CodeId) -> Result<Option<Turn>, Fault> {
-    let link = code_row(view, code)?.and_then(|row| row.policy.link);
-    Ok(link.map(|link| Turn { limit: link.limit, number: link.turn }))
+/// One for each shared limit of the function.
+pub fn turns(view: &dyn KvRead, code: CodeId) -> Result<Vec<Turn>, Fault> {
+    let links = code_row(view, code)?.into_iter().flat_map(|row| row.policy.links);
+    Ok(links.map(|link| Turn { limit: link.limit, number: link.turn }).collect())
 }
 
 /// The starts that the limit of a `Turn` allows at `now`. A limit that is missing allows none.

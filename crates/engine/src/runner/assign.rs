@@ -15,6 +15,7 @@ use bessemer_model::{Rejection, WorkOutcome};
 use crate::apply::work::OpenCode;
 use crate::code::lookup::revision_to_run;
 use crate::fault::{Fault, Refusal};
+use crate::limit::charges::Charges;
 use crate::pool::lookup::admits;
 use crate::pool::standing::Pools;
 use crate::runner::slots::{self, Slot, Wanted};
@@ -79,10 +80,12 @@ pub(crate) fn one(
         Some(_) | None => Vec::new(),
     };
     let followers = others.len();
+    let tasks = others.iter().map(|(_, follower)| follower).chain([&row]);
+    let charges = Charges::of(&code.row, tasks.map(|task| &task.flow.cost));
     for (id, follower) in others {
-        hand_out(state, &mut code, id, follower, holder.clone(), address)?;
+        hand_out(state, &mut code, id, follower, holder.clone(), address, charges)?;
     }
-    let attempt = hand_out(state, &mut code, one.task, row, holder, address)?;
+    let attempt = hand_out(state, &mut code, one.task, row, holder, address, charges)?;
     state.save_runner(&one.runner, runner);
     state.save_code(&code)?;
     crate::limit::permits::propagate(state)?;

@@ -17,6 +17,7 @@ use crate::apply::work::OpenCode;
 use crate::code::put::newest;
 use crate::codec::batch::MessageBatch;
 use crate::fault::{Fault, Refusal};
+use crate::limit::charges::Charges;
 use crate::pool::lookup::admits;
 use crate::pool::standing::Pools;
 use crate::queue::{content, reserve};
@@ -226,7 +227,8 @@ fn take(
     let holder = Holder { runner: slot.runner.clone(), incarnation: runner.incarnation };
     slots::take(state, pools, &mut runner, &mut row, chosen)?;
     super::grace::set_terms(&mut runner, &mut row, &settings);
-    hand_out(state, &mut code, task, row, (holder, runner.version().cloned()), address)?;
+    let holder = (holder, runner.version().cloned());
+    hand_out(state, &mut code, task, row, holder, address, Charges::ONE)?;
     state.save_runner(&slot.runner, runner);
     state.save_code(&code)?;
     crate::limit::permits::propagate(state)?;

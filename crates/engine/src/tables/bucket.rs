@@ -1,7 +1,10 @@
 //! The token bucket of a rate limit, in log time: a part of the rows of codes and keys.
 //!
 //! It stores tokens instead of a deadline, so that a changed rate applies at once.
-//! Invariant: starts in any time T <= burst + rate * T, plus 1/2 if the burst is 1.
+//! A start needs one token, and is charged its whole cost, which can leave the bucket in debt. So no
+//! cost is too high to start, and cheap tasks cannot keep an expensive one waiting.
+//! Invariant: in any time T, the starts cost at most burst + rate * T, plus 1/2 if the burst is 1.
+//! The last of them counts as 1 here.
 
 use bessemer_model::Millis;
 use bessemer_model::work::Rate;
@@ -9,18 +12,24 @@ use bessemer_model::work::Rate;
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
-/// The cost of one start. A period that divides a day refills a whole number per millisecond.
+/// A cost of 1. A period that divides a day refills a whole number per millisecond.
 const TOKEN: u64 = 86_400_000;
 /// A bucket of one token is full at the moment that it allows a start, so the latency of each
 /// assignment would lower the rate. A start that is at most this late counts as on time.
 const LATENESS_MS_MAX: u64 = 100;
+/// A debt is at most the refill of this time, so that a mistaken cost cannot close a limit for good.
+const DEBT_MS_MAX: u64 = 86_400_000;
+/// Set in the stored `used` if `surcharge` follows. Added by format 6.
+const HAS_SURCHARGE: u64 = 1 << 63;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Bucket {
-    /// What was missing from a full bucket at `at`, in units of which `TOKEN` make a start.
+    /// What was missing from a full bucket at `at`, in units of which `TOKEN` make a token.
     used: u64,
     /// The time of the last start.
     at: Millis,
+    /// The cost of the last start, less 1. Only such a start can have caused a debt.
+    surcharge: u64,
 }
 
 fn capacity(rate: Rate) -> u64 {
@@ -33,9 +42,15 @@ fn refill(rate: Rate, ms: u64) -> u64 {
 }
 
 impl Bucket {
-    /// The burst may have been lowered since the last start.
+    /// The burst or the rate may have been lowered since the last start.
     fn used(self, rate: Rate) -> u64 {
-        self.used.min(capacity(rate))
+        let debt_max = if self.surcharge > 0 { refill(rate, DEBT_MS_MAX) } else { 0 };
+        self.used.min(capacity(rate).saturating_add(debt_max)).min(HAS_SURCHARGE - 1)
+    }
+
+    /// The starts that are left at the level `used`, if each costs as much as the last one did.
+    fn starts(self, rate: Rate, used: u64) -> u64 {
+        (capacity(rate).saturating_sub(used) / TOKEN).div_ceil(self.surcharge.saturating_add(1))
     }
 
     /// When `used` will have fallen to `level`; `None` if it has, or the clock was rewound.
@@ -55,35 +70,136 @@ impl Bucket {
         self.falls_to(0, rate, now)
     }
 
-    /// A lower bound of the starts that a bucket allows which is known not to be empty.
+    /// A lower bound of the starts that a bucket allows which is known not to be empty. With
+    /// costs, it is an estimate.
     pub fn starts_min(self, rate: Rate) -> u64 {
-        ((capacity(rate) - self.used(rate)) / TOKEN).max(1)
+        self.starts(rate, self.used(rate)).max(1)
     }
 
-    /// The starts that it allows at `now`; any number without a rate.
+    /// The starts that it allows at `now`; any number without a rate. With costs, it is an estimate.
     pub fn starts_at(self, rate: Option<Rate>, now: Millis) -> u64 {
         let Some(rate) = rate else { return u64::MAX };
         let refilled = now.0.checked_sub(self.at.0).map_or(u64::MAX, |ms| refill(rate, ms));
-        (capacity(rate) - self.used(rate).saturating_sub(refilled)) / TOKEN
+        self.starts(rate, self.used(rate).saturating_sub(refilled))
     }
 
-    /// Counts a start.
-    pub fn charge(&mut self, rate: Rate, now: Millis) {
+    /// Counts a start, whose `cost` is at least 1.
+    pub fn charge(&mut self, rate: Rate, cost: u64, now: Millis) {
         let refilled = now.0.checked_sub(self.at.0).map_or(u64::MAX, |ms| refill(rate, ms));
         let (used, mut credit) = (self.used(rate), 0);
         if rate.burst == 1 && used > 0 {
             credit = refill(rate, LATENESS_MS_MAX).min(TOKEN / 2);
         }
-        let used = if refilled <= used + credit { used + TOKEN - refilled } else { TOKEN };
-        *self = Bucket { used, at: now };
+        let price = cost.saturating_mul(TOKEN);
+        let used = match refilled <= used + credit {
+            true => used.saturating_add(price) - refilled,
+            false => price,
+        };
+        *self = Bucket { used, at: now, surcharge: cost - 1 };
+        if self.surcharge > 0 {
+            self.used = self.used(rate);
+        }
     }
 
     pub fn put(self, writer: &mut Writer) {
-        writer.var(self.used);
+        writer.var(if self.surcharge > 0 { self.used | HAS_SURCHARGE } else { self.used });
         writer.var(self.at.0);
+        if self.surcharge > 0 {
+            writer.var(self.surcharge);
+        }
     }
 
     pub fn take(reader: &mut Reader<'_>) -> Result<Bucket, DecodeError> {
-        Ok(Bucket { used: reader.var()?, at: Millis(reader.var()?) })
+        let (used, at) = (reader.var()?, Millis(reader.var()?));
+        if used & HAS_SURCHARGE == 0 {
+            return Ok(Bucket { used, at, surcharge: 0 });
+        }
+        match reader.var()? {
+            0 => Err(reader.malformed()),
+            surcharge => Ok(Bucket { used: used & !HAS_SURCHARGE, at, surcharge }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: Millis = Millis(DEBT_MS_MAX);
+
+    fn rate(text: &str, burst: u32) -> Rate {
+        Rate { burst, ..text.parse().unwrap() }
+    }
+
+    fn charged(rate: Rate, cost: u64) -> Bucket {
+        let mut bucket = Bucket::default();
+        bucket.charge(rate, cost, Millis::ZERO);
+        bucket
+    }
+
+    fn encoded(bucket: Bucket) -> Vec<u8> {
+        let mut writer = Writer::default();
+        bucket.put(&mut writer);
+        writer.finish()
+    }
+
+    #[test]
+    fn a_cost_above_the_burst_is_paid_off_before_the_next_start() {
+        let rate = rate("100/s", 10);
+        let bucket = charged(rate, 509);
+        assert_eq!(bucket.empty_until(rate, Millis::ZERO), Some(Millis(5_000)));
+        assert_eq!(bucket.full_at(rate, Millis::ZERO), Some(Millis(5_090)));
+        assert_eq!(bucket.starts_at(Some(rate), Millis(4_999)), 0);
+        assert_eq!(bucket.starts_at(Some(rate), Millis(5_000)), 1);
+    }
+
+    #[test]
+    fn starts_at_the_earliest_time_keep_to_the_rate() {
+        let rate: Rate = "2000000/m".parse().unwrap();
+        let (mut bucket, mut now, mut total) = (Bucket::default(), Millis::ZERO, 0);
+        for cost in [1, 1_800, 90_000, 7].into_iter().cycle().take(400) {
+            bucket.charge(rate, cost, now);
+            total += cost;
+            now = bucket.empty_until(rate, now).unwrap_or(now);
+        }
+        let allowed = u64::from(rate.burst) + now.0 * 2_000_000 / 60_000;
+        // One millisecond refills 34 tokens.
+        assert!((total..=total + 35).contains(&allowed), "{total} of {allowed}");
+    }
+
+    #[test]
+    fn the_last_cost_predicts_the_number_of_starts() {
+        let rate = rate("1000/s", 1_000);
+        assert_eq!(charged(rate, 1).starts_min(rate), 999);
+        assert_eq!(charged(rate, 300).starts_min(rate), 3);
+    }
+
+    #[test]
+    fn a_debt_lasts_a_day_at_most_and_never_overflows() {
+        let (slow, fast) = (rate("1/s", 1), rate("1000000000/s", u32::MAX));
+        let limit = Some(DAY.after(Millis(1_000)));
+        assert_eq!(charged(slow, u64::MAX).empty_until(slow, Millis::ZERO), limit);
+        let mut bucket = charged(fast, u64::MAX);
+        assert_eq!(bucket.empty_until(slow, Millis::ZERO), limit);
+        let now = bucket.empty_until(fast, Millis::ZERO).unwrap();
+        bucket.charge(fast, u64::MAX, now);
+        assert!(bucket.empty_until(fast, now).is_some());
+    }
+
+    #[test]
+    fn a_lowered_burst_is_no_debt() {
+        let (mut bucket, wide) = (Bucket::default(), rate("1/s", 100));
+        (0..100).for_each(|_| bucket.charge(wide, 1, Millis::ZERO));
+        assert_eq!(bucket.empty_until(rate("1/s", 2), Millis::ZERO), Some(Millis(1_000)));
+    }
+
+    #[test]
+    fn only_a_cost_changes_the_encoding() {
+        let (rate, mut older) = (rate("1/s", 1), Writer::default());
+        older.var(TOKEN);
+        older.var(0);
+        assert_eq!(encoded(charged(rate, 1)), older.finish());
+        let bytes = encoded(charged(rate, 50));
+        assert_eq!(Bucket::take(&mut Reader::new("bucket", &bytes)), Ok(charged(rate, 50)));
     }
 }

@@ -163,9 +163,20 @@ impl CodeRow {
     /// Tasks that may begin beside those that run; `None` for any number.
     /// With a rate limit it is a lower bound, which is 0 only if none may.
     pub fn room(&self) -> Option<u64> {
-        if self.flow.throttled_until.is_some()
-            || self.policy.link.as_ref().is_some_and(|it| it.is_closed)
-        {
+        if self.policy.links.iter().any(|link| link.is_closed) { Some(0) } else { self.own_room() }
+    }
+
+    /// Whether only shared limits keep a waiting task from beginning, as far as the code says.
+    pub fn waits_for_shared_limits(&self) -> bool {
+        self.waiting > self.flow.limited
+            && !self.paused
+            && self.own_room() != Some(0)
+            && self.policy.links.iter().any(|link| link.is_closed)
+    }
+
+    /// `room` without its shared limits.
+    fn own_room(&self) -> Option<u64> {
+        if self.flow.throttled_until.is_some() {
             return Some(0);
         }
         let more = u64::from(mutants::on(Mutant::LimitOffByOne));

@@ -2,6 +2,7 @@
 //! backoff. Unused, it writes nothing.
 
 use bessemer_model::Millis;
+use bessemer_model::work::cost::FUNCTION_LIMITS_MAX;
 use bessemer_model::work::{CodeLimits, Policy};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -10,6 +11,9 @@ use crate::fault::DecodeError;
 use crate::tables::limit::Backoff;
 use crate::tables::stats::Embedded;
 
+/// Tag of the field that format 6 added for a function with several shared limits.
+const MORE_LINKS: u8 = 154;
+
 /// The chosen retention of successes, then that of failures.
 pub(crate) type Ages = [Option<Millis>; 2];
 
@@ -17,28 +21,82 @@ pub(crate) type Ages = [Option<Millis>; 2];
 pub(crate) struct CodePolicy {
     pub unfinished_max: Option<u64>,
     pub ages: Ages,
-    pub link: Option<Link>,
+    /// At most `FUNCTION_LIMITS_MAX`, in the order in which they were given.
+    pub links: Vec<Link>,
     /// One of its keys has had settings of its own.
     pub has_key_settings: bool,
     pub backoff: Backoff,
 }
 
-/// A function's copy of what its shared limit says, so that readers need only the code's row.
+/// A function's copy of what a shared limit says, so that readers need only the code's row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Link {
     pub limit: u64,
     pub name: Box<str>,
     pub limits: CodeLimits,
-    /// The limit allows no start.
+    /// The limit allows this function no start.
     pub is_closed: bool,
-    /// The limit's number of this function's last start.
+    /// The limit's number of this function's last start or claim.
     pub turn: u64,
+    /// When `is_closed` was last set. Zero in a function's only link.
+    pub closed_at: Millis,
+    /// The function's claims on the limit since its last start. Zero in a function's only link.
+    pub unused_claims: u8,
+}
+
+impl Link {
+    /// Writes what format 5 has.
+    fn put(writer: &mut Writer, link: &Link) {
+        writer.var(link.limit);
+        writer.text(&link.name);
+        put_limits(writer, &link.limits);
+        writer.u8(link.is_closed.into());
+        writer.var(link.turn);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Link, DecodeError> {
+        Ok(Link {
+            limit: reader.var()?,
+            name: reader.text()?.into(),
+            limits: take_limits(reader)?,
+            is_closed: reader.flag()?,
+            turn: reader.var()?,
+            closed_at: Millis::ZERO,
+            unused_claims: 0,
+        })
+    }
+}
+
+fn put_more_links(writer: &mut Writer, links: &[Link]) {
+    writer.list(&links[1..], Link::put);
+    for link in links {
+        writer.var(link.closed_at.0);
+        writer.u8(link.unused_claims);
+    }
+}
+
+/// `links` has the first link.
+fn take_more_links(reader: &mut Reader<'_>, links: &mut Vec<Link>) -> Result<(), DecodeError> {
+    let more = reader.list(Link::take)?;
+    if links.is_empty() || !(1..FUNCTION_LIMITS_MAX).contains(&more.len()) {
+        return Err(reader.malformed());
+    }
+    links.extend(more);
+    for link in links {
+        (link.closed_at, link.unused_claims) = (Millis(reader.var()?), reader.u8()?);
+    }
+    Ok(())
 }
 
 impl CodePolicy {
+    pub fn link(&self, limit: u64) -> Option<&Link> {
+        self.links.iter().find(|link| link.limit == limit)
+    }
+
     pub fn settings(&self) -> Policy {
         let [keep_successes, keep_failures] = self.ages;
-        let limit = self.link.as_ref().map(|link| link.name.clone());
+        let names = Vec::from_iter(self.links.iter().map(|link| &*link.name));
+        let limit = (!names.is_empty()).then(|| names.join(",").into());
         Policy { limit, unfinished_max: self.unfinished_max, keep_successes, keep_failures }
     }
 
@@ -46,35 +104,25 @@ impl CodePolicy {
         writer.field(tag, (*self != CodePolicy::default()).then_some(()), |writer, ()| {
             writer.option_var(self.unfinished_max);
             self.ages.iter().for_each(|age| writer.option_var(age.map(|age| age.0)));
-            writer.option(self.link.as_ref(), |writer, link| {
-                writer.var(link.limit);
-                writer.text(&link.name);
-                put_limits(writer, &link.limits);
-                writer.u8(link.is_closed.into());
-                writer.var(link.turn);
-            });
+            writer.option(self.links.first(), Link::put);
             writer.u8(self.has_key_settings.into());
             self.backoff.put(writer);
+            let several = Some(&self.links[..]).filter(|links| links.len() > 1);
+            writer.field(MORE_LINKS, several, put_more_links);
         });
     }
 
     pub fn take_field(reader: &mut Reader<'_>, tag: u8) -> Result<CodePolicy, DecodeError> {
         let found = reader.field(tag, |reader| {
-            Ok(CodePolicy {
+            let mut policy = CodePolicy {
                 unfinished_max: reader.option_var()?,
                 ages: [reader.option_var()?.map(Millis), reader.option_var()?.map(Millis)],
-                link: reader.option(|reader| {
-                    Ok(Link {
-                        limit: reader.var()?,
-                        name: reader.text()?.into(),
-                        limits: take_limits(reader)?,
-                        is_closed: reader.flag()?,
-                        turn: reader.var()?,
-                    })
-                })?,
+                links: Vec::from_iter(reader.option(Link::take)?),
                 has_key_settings: reader.flag()?,
                 backoff: Backoff::take(reader)?,
-            })
+            };
+            reader.field(MORE_LINKS, |reader| take_more_links(reader, &mut policy.links))?;
+            Ok(policy)
         })?;
         match found {
             Some(policy) if policy == CodePolicy::default() => Err(reader.malformed()),

@@ -19,6 +19,8 @@ use crate::tables::task_key::KeyRow;
 use crate::tables::{bytes_key, number_at, number_key, read};
 
 const VERSION: u8 = 1;
+/// Tag of the field that format 6 added to a limit's row.
+const CLAIM: u8 = 1;
 
 /// A pause that a task has asked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -50,6 +52,14 @@ impl Embedded for Backoff {
     }
 }
 
+/// Closes a limit to all functions but one, which waits for its other limits (`limit/claims.rs`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Claim {
+    pub code: CodeId,
+    pub since: Millis,
+    pub until: Millis,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LimitRow {
     pub project: u64,
@@ -63,12 +73,13 @@ pub(crate) struct LimitRow {
     pub bucket: Bucket,
     /// It allowed no start when it was saved.
     pub is_closed: bool,
-    /// Its `Timer::Limit`: the end of its backoff, or its next token.
+    /// Its `Timer::Limit`: the end of its backoff, its next token, or the end of its claim.
     pub wake_at: Option<Millis>,
     /// Counts its starts.
     pub last_turn: u64,
     /// Those that use it, at most `LIMIT_FUNCTIONS_MAX`.
     pub functions: Vec<CodeId>,
+    pub claim: Option<Claim>,
 }
 
 /// One key across the functions of a shared limit.
@@ -149,7 +160,41 @@ fn take_functions(reader: &mut Reader<'_>) -> Result<Vec<CodeId>, DecodeError> {
     reader.list(|reader| reader.var().map(CodeId))
 }
 
+/// Writes the numbers of shared limits as two fields. Format 5 has only the first number.
+pub(crate) fn put_numbers(writer: &mut Writer, [first, more]: [u8; 2], numbers: &[u64]) {
+    writer.field(first, numbers.first().copied(), Writer::var);
+    writer.field(more, numbers.get(1..).filter(|rest| !rest.is_empty()), |writer, rest| {
+        writer.list(rest, |writer, number| writer.var(*number));
+    });
+}
+
+pub(crate) fn take_numbers(
+    reader: &mut Reader<'_>,
+    [first, more]: [u8; 2],
+) -> Result<Vec<u64>, DecodeError> {
+    let Some(number) = reader.field(first, Reader::var)? else { return Ok(Vec::new()) };
+    match reader.field(more, |reader| reader.list(Reader::var))? {
+        Some(rest) if rest.is_empty() => Err(reader.malformed()),
+        rest => Ok([number].into_iter().chain(rest.into_iter().flatten()).collect()),
+    }
+}
+
 impl LimitRow {
+    /// Whether it allowed no start of this function when it was saved.
+    pub fn is_closed_to(&self, code: CodeId) -> bool {
+        self.is_closed || self.claim.is_some_and(|claim| claim.code != code)
+    }
+
+    /// Its claim, unless that has expired or the clock was rewound.
+    pub fn claim_at(&self, now: Millis) -> Option<Claim> {
+        self.claim.filter(|claim| (claim.since..claim.until).contains(&now))
+    }
+
+    /// What `wake_at` must be at `now`.
+    pub fn next_wake(&self, now: Millis) -> Option<Millis> {
+        self.closed_until(now).or(self.claim_at(now).map(|claim| claim.until))
+    }
+
     pub fn free_permits(&self) -> u64 {
         self.concurrency_max.map_or(u64::MAX, |max| u64::from(max).saturating_sub(self.running))
     }
@@ -183,6 +228,9 @@ impl LimitRow {
         writer.option_var(self.wake_at.map(|at| at.0));
         writer.var(self.last_turn);
         put_functions(&mut writer, &self.functions);
+        writer.field(CLAIM, self.claim, |writer, Claim { code, since, until }| {
+            [code.0, since.0, until.0].into_iter().for_each(|number| writer.var(number));
+        });
         writer.finish()
     }
 
@@ -202,6 +250,10 @@ impl LimitRow {
             wake_at: reader.option_var()?.map(Millis),
             last_turn: reader.var()?,
             functions: take_functions(&mut reader)?,
+            claim: reader.field(CLAIM, |reader| {
+                let code = CodeId(reader.var()?);
+                Ok(Claim { code, since: Millis(reader.var()?), until: Millis(reader.var()?) })
+            })?,
         };
         reader.end()?;
         Ok(row)

@@ -14,6 +14,7 @@ use crate::codec::task_options::{put_cost_field, put_early_id, take_cost_field, 
 use crate::codec::work_fields::{put_text_field, take_text_field};
 use crate::fault::DecodeError;
 use crate::tables::batch::BatchCall;
+use crate::tables::limit::{put_numbers, take_numbers};
 use crate::tables::lineage::{Children, ProvenanceRun};
 use crate::tables::supersede::Supersession;
 use crate::tables::task_key;
@@ -46,7 +47,8 @@ const CONFIRMS_START: u8 = 130;
 const GRACE: u8 = 131;
 const UNREGISTERED: u8 = 132;
 const OWN_CONCURRENCY: u8 = 140;
-const PERMIT: u8 = 150;
+/// The second tag was added by format 6.
+const PERMITS: [u8; 2] = [150, 154];
 /// Added by format 6.
 const INHERITS_KEY: u8 = 155;
 /// Added by format 6. It follows `GRACE`.
@@ -110,8 +112,8 @@ pub(crate) struct TaskFlow {
     pub terms: Terms,
     /// Set from its submit to an unknown function until it has that function's settings.
     pub unregistered: Option<Unregistered>,
-    /// The shared limit that its attempt counts towards, while a runner holds it.
-    pub permit: Option<u64>,
+    /// The shared limits that its attempt counts towards, while a runner holds it.
+    pub permits: Vec<u64>,
     /// Its row in `job.rs`, unless it is the only try of its job.
     pub job: Option<TaskId>,
     /// Set if it counts in `StreamRow::tries`: the size of the stream when it ended, and 0 before.
@@ -160,7 +162,7 @@ impl TaskFlow {
             steps: self.steps.for_retry(),
             terms: Terms::default(),
             unregistered: None,
-            permit: None,
+            permits: Vec::new(),
             job: None,
             stream_bytes: None,
             early_ids: Vec::new(),
@@ -204,7 +206,7 @@ impl TaskFlow {
             writer.option_var(own.expires_at.map(|at| at.0));
         });
         writer.field(OWN_CONCURRENCY, self.own_concurrency.map(u64::from), Writer::var);
-        writer.field(PERMIT, self.permit, Writer::var);
+        put_numbers(writer, PERMITS, &self.permits);
         writer.flag_field(INHERITS_KEY, self.inherits_key);
         writer.field(JOB, self.job.map(|job| job.0), Writer::var);
         writer.field(STREAM_BYTES, self.stream_bytes, Writer::var);
@@ -258,7 +260,7 @@ impl TaskFlow {
                 Ok(Unregistered { inherits_priority, expires_at: reader.option_var()?.map(Millis) })
             })?,
             own_concurrency: reader.field(OWN_CONCURRENCY, Reader::var32)?,
-            permit: reader.field(PERMIT, Reader::var)?,
+            permits: take_numbers(reader, PERMITS)?,
             inherits_key: reader.flag_field(INHERITS_KEY)?,
             job: reader.field(JOB, Reader::var)?.map(TaskId),
             stream_bytes: reader.field(STREAM_BYTES, Reader::var)?,

@@ -20,7 +20,7 @@ use crate::codec::work::{put_priority, take_priority};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::bucket::Bucket;
 use crate::tables::closed::Closed;
-use crate::tables::limit::Backoff;
+use crate::tables::limit::{Backoff, put_numbers, take_numbers};
 use crate::tables::stats::Embedded;
 use crate::tables::{bytes_key, number_key, read};
 
@@ -28,7 +28,8 @@ const VERSION: u8 = 1;
 /// Tags of the fields that format 5 added.
 const OWN: u8 = 150;
 const BACKOFF: u8 = 151;
-const LISTED_IN: u8 = 152;
+/// The second tag was added by format 6.
+const LISTED_IN: [u8; 2] = [152, 154];
 const WAITS_FOR_SHARED: u8 = 153;
 /// Added by format 6.
 const IS_INHERITED: u8 = 170;
@@ -56,9 +57,9 @@ pub(crate) struct KeyRow {
     /// A copy of its stored settings.
     pub own: KeySettings,
     pub backoff: Backoff,
-    /// The shared limit whose row for this key lists the code, because tasks wait.
-    pub listed_in: Option<u64>,
-    /// It is closed by the key of its shared limit, and not by its own limits.
+    /// The shared limits whose rows for this key list the code, because tasks wait.
+    pub listed_in: Vec<u64>,
+    /// It is closed by the key of the first limit in `listed_in`, and not by its own limits.
     pub waits_for_shared: bool,
     /// Its tasks have inherited the key, so it has no concurrency limit and no rate.
     pub is_inherited: bool,
@@ -273,7 +274,7 @@ impl KeyRow {
             put_key_settings,
         );
         self.backoff.put_field(&mut writer, BACKOFF);
-        writer.field(LISTED_IN, self.listed_in, Writer::var);
+        put_numbers(&mut writer, LISTED_IN, &self.listed_in);
         writer.flag_field(WAITS_FOR_SHARED, self.waits_for_shared);
         writer.flag_field(IS_INHERITED, self.is_inherited);
         writer.field(SINCE, self.since.map(|at| at.0), Writer::var);
@@ -297,7 +298,7 @@ impl KeyRow {
             })?,
             own: reader.field(OWN, take_key_settings)?.unwrap_or_default(),
             backoff: Backoff::take_field(&mut reader, BACKOFF)?,
-            listed_in: reader.field(LISTED_IN, Reader::var)?,
+            listed_in: take_numbers(&mut reader, LISTED_IN)?,
             waits_for_shared: reader.flag_field(WAITS_FOR_SHARED)?,
             is_inherited: reader.flag_field(IS_INHERITED)?,
             since: reader.field(SINCE, Reader::var)?.map(Millis),

@@ -23,7 +23,10 @@ use crate::tables::{end_of, number_at};
 /// Why a task stops waiting.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    Started,
+    /// With what it counts as under its function's own rates.
+    Started {
+        cost: u64,
+    },
     Removed,
 }
 
@@ -85,7 +88,7 @@ pub(crate) fn dequeue(
     exit: Exit,
 ) -> Result<Millis, Fault> {
     if task.flow.key.is_empty() {
-        if exit == Exit::Started {
+        if exit != Exit::Removed {
             code.row.flow.end_unkeyed_turn(task.priority, &task.pool);
         }
         return Ok(Millis::ZERO);
@@ -94,7 +97,7 @@ pub(crate) fn dequeue(
     let mut key = OpenKey::of(state, code, &name)?;
     key.remove(state, id, task, exit)?;
     code.row.flow.waiting -= 1;
-    if exit == Exit::Started {
+    if let Exit::Started { cost } = exit {
         key.row.running += 1;
         if code.row.window.is_some() {
             key.row.since = window::since_of(state, key.row.queues.iter().map(|it| it.first))?;
@@ -102,7 +105,7 @@ pub(crate) fn dequeue(
         if let Some(rate) = key.row.rate(&code.row.flow.limits)
             && !(task.retry > 0 && mutants::on(Mutant::RetrySkipsKeyRate))
         {
-            key.row.bucket.charge(rate, state.now());
+            key.row.bucket.charge(rate, cost, state.now());
         }
     }
     key.save(state, code)
@@ -187,7 +190,7 @@ impl<'a> OpenKey<'a> {
         let Some(index) = queues.iter().position(|it| it.is(task.priority, &task.pool)) else {
             return Ok(());
         };
-        if exit == Exit::Started {
+        if exit != Exit::Removed {
             end_turn(state, self.code, &mut queues[index]);
         }
         if queues[index].first != id {

@@ -17,6 +17,7 @@ use crate::code::move_waiting::move_one;
 use crate::code::{limits, unknown, window};
 use crate::codec::routing::encode_result;
 use crate::fault::Fault;
+use crate::limit::charges::Charges;
 use crate::limit::permits;
 use crate::pool::aim;
 use crate::reference::link;
@@ -35,8 +36,8 @@ use crate::tables::timer::Timer;
 use crate::task::keys::{self, Exit};
 use crate::task::lost::{self, Loss};
 use crate::task::{
-    abort, backoff, by_message, cancel, chain, expiry, family, history, log, once, retry_of, source,
-    spans, suspension, unfit, unique,
+    abort, backoff, by_message, cancel, chain, expiry, family, history, log, once, retry_of,
+    source, spans, suspension, unfit, unique,
 };
 
 /// A task on its way in.
@@ -325,11 +326,12 @@ pub(crate) fn hand_out(
     mut task: TaskRow,
     (holder, version): (Holder, Option<VersionId>),
     egress_address: Option<core::net::Ipv4Addr>,
+    charges: Charges,
 ) -> Result<u32, Fault> {
     let row = &mut task;
     assert_eq!(row.state, TaskState::Waiting, "only what waits is handed out");
     assert_eq!(row.revision, code.row.revision_for(row.revision), "its move was applied");
-    let exit = if row.is_follower() { Exit::Removed } else { Exit::Started };
+    let exit = if row.is_follower() { Exit::Removed } else { Exit::Started { cost: charges.own } };
     leave_line(state, code, id, row, exit)?;
     unfit::clear(state, id, row);
     let revision = revision_to_run(&state.rows, code.id, &code.row, row.revision)?;
@@ -344,8 +346,8 @@ pub(crate) fn hand_out(
     if row.is_follower() {
         code.row.followers += 1;
     } else {
-        limits::charge(state, code, row);
-        permits::take(state, code, row)?;
+        limits::charge(state, code, row, charges.own);
+        permits::take(state, code, row, charges)?;
     }
     code.row.running += u64::from(counts(&TaskState::Assigned));
     count_running(state, row, 1)?;

@@ -163,9 +163,9 @@ pub(crate) fn startable_code(
                 passed += page.count;
             }
             if row.flow.waiting > 0 {
-                let (flow, link) = (&row.flow, row.policy.link.as_ref());
+                let (flow, links) = (&row.flow, &row.policy.links[..]);
                 let turns =
-                    Turns { view, code: id, flow, link, priority, pool, per_key: per_line, load };
+                    Turns { view, code: id, flow, links, priority, pool, per_key: per_line, load };
                 let unkeyed = tasks.split_off(start);
                 tasks.extend(turns.merge(unkeyed, tasks_max, BLOCKED_TASKS_MAX)?);
             }

@@ -63,8 +63,10 @@ pub const LABEL_BYTES_MAX: usize = 255;
 pub const TASK_KEY_BYTES_MAX: usize = 255;
 /// Combinations of priority and pool in which one key's tasks compete for slots at once.
 pub const TASK_KEY_QUEUES_MAX: usize = 16;
-/// Maximum number of task starts per period in a rate limit.
-pub const START_RATE_COUNT_MAX: u32 = 1_000_000;
+/// Maximum count per period in a rate limit. It counts task starts, or their costs.
+pub const START_RATE_COUNT_MAX: u32 = 1_000_000_000;
+/// The same below cluster version 6.
+pub const START_RATE_COUNT_V5_MAX: u32 = 1_000_000;
 /// Maximum period of a rate limit on task starts.
 pub const START_RATE_PERIOD_MAX: Millis = Millis::from_secs(86_400);
 /// The burst of a rate limit is at most the task starts of this time.

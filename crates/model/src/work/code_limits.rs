@@ -3,7 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::limits::{START_BURST_REFILL_MAX, START_RATE_COUNT_MAX, START_RATE_PERIOD_MAX};
+use crate::limits::{
+    START_BURST_REFILL_MAX, START_RATE_COUNT_MAX, START_RATE_COUNT_V5_MAX, START_RATE_PERIOD_MAX,
+};
 use crate::units::Millis;
 
 /// The units of a period, in milliseconds, longest first.
@@ -11,7 +13,8 @@ const UNITS: [(char, u64); 4] = [('d', 86_400_000), ('h', 3_600_000), ('m', 60_0
 /// The default burst is the starts of this many milliseconds.
 const BURST_MS: u64 = 100;
 
-/// A token bucket that holds `burst` starts, and gains `count` per `period`.
+/// A token bucket that holds `burst` tokens, and gains `count` per `period`. A start takes one token,
+/// or its `Cost`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rate {
     /// 1..=`START_RATE_COUNT_MAX`.
@@ -29,10 +32,14 @@ impl Rate {
         Rate { count, period, burst: (burst as u32).max(1) }
     }
 
+    pub fn needs_version_6(self) -> bool {
+        self.count > START_RATE_COUNT_V5_MAX
+    }
+
     fn check(self) -> Result<(), String> {
         let Rate { count, period, burst } = self;
         if !(1..=START_RATE_COUNT_MAX).contains(&count) {
-            return Err(format!("A rate must allow 1 to {START_RATE_COUNT_MAX} starts"));
+            return Err(format!("The count of a rate must be 1 to {START_RATE_COUNT_MAX}"));
         }
         if !(1..=START_RATE_PERIOD_MAX.0).contains(&period.0) || !period.0.is_multiple_of(1_000) {
             return Err("The period of a rate must be 1 second to 1 day, in whole seconds".into());
@@ -110,6 +117,10 @@ impl LimitsPatch {
         *self == LimitsPatch::default()
     }
 
+    pub fn needs_version_6(&self) -> bool {
+        [self.rate, self.key_rate].into_iter().flatten().flatten().any(Rate::needs_version_6)
+    }
+
     /// The error is a message for the user.
     pub fn check(&self) -> Result<(), String> {
         if [self.concurrency_max, self.key_concurrency].contains(&Some(Some(0))) {
@@ -130,7 +141,8 @@ mod tests {
             let rate: Rate = text.parse().unwrap();
             assert_eq!((rate.to_string().as_str(), rate.burst), (text, burst));
         }
-        for text in ["", "5", "5/", "/s", "0/s", "1/0s", "1/2d", "0.5/s", "1/ms", "1000001/s"] {
+        assert_eq!("150000000/m".parse::<Rate>().map(|rate| rate.burst), Ok(250_000));
+        for text in ["", "5", "5/", "/s", "0/s", "1/0s", "1/2d", "0.5/s", "1/ms", "1000000001/s"] {
             assert!(text.parse::<Rate>().is_err(), "{text}");
         }
     }

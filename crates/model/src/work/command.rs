@@ -201,12 +201,17 @@ impl WorkCommand {
             | WorkCommand::AppendStream(_)
             | WorkCommand::CancelForDeletion { .. }
             | WorkCommand::RetryTask { payload: Some(_), .. } => ClusterVersion::V6,
-            WorkCommand::SetCodeLimits { policy, .. } if policy.shortens_ended => {
+            WorkCommand::SetCodeLimits { patch, policy, .. }
+                if patch.needs_version_6() || policy.needs_version_6() =>
+            {
                 ClusterVersion::V6
             }
-            WorkCommand::PutCode { upload, .. } if upload.policy.shortens_ended => {
+            WorkCommand::PutCode { upload, .. }
+                if upload.limits.needs_version_6() || upload.policy.needs_version_6() =>
+            {
                 ClusterVersion::V6
             }
+            WorkCommand::Limit(command) if command.needs_version_6() => ClusterVersion::V6,
             WorkCommand::TaskGroup(command) if command.has_callback_options() => ClusterVersion::V6,
             _ if self.has_task(|task| task.options.needs_version_6()) => ClusterVersion::V6,
             WorkCommand::ReportOutbox(report)

@@ -16,9 +16,21 @@ pub enum LimitCommand {
     /// Changes the settings of one key. Resuming it also ends a backoff. `LimitMissing`,
     /// `CodeMissing`, `OverQuota`.
     SetKey { scope: LimitScope, key: Box<str>, patch: KeyPatch },
-    /// Holds back the starts under a running task's shared limit, or else those of its function,
+    /// Holds back the starts under a running task's shared limits, or else those of its function,
     /// for up to `BACKOFF_MAX`. It never shortens an earlier backoff. `TaskMissing`, `TaskEnded`.
     BackOff { task: TaskId, only_key: bool, duration: Millis },
+}
+
+impl LimitCommand {
+    pub fn needs_version_6(&self) -> bool {
+        match self {
+            LimitCommand::Put { patch, .. } => patch.needs_version_6(),
+            LimitCommand::SetKey { patch, .. } => {
+                patch.rate.flatten().is_some_and(Rate::needs_version_6)
+            }
+            LimitCommand::Delete { .. } | LimitCommand::BackOff { .. } => false,
+        }
+    }
 }
 
 /// The limits under which a key has its own settings.

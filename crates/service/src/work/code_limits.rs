@@ -92,6 +92,10 @@ impl Service {
                 format!("{owner} is at its concurrency limit of {max}. {change}")
             }
             Obstacle::Paused => format!("{owner} is paused. {resume}"),
+            Obstacle::Claimed => format!(
+                "{owner} keeps its next start for another function, whose turn it is and which \
+                 waits for its other limits"
+            ),
             Obstacle::Batch { waiting, size, until } => format!(
                 "Its batch has {waiting} of {size} tasks, and starts when it is full or within {} s",
                 seconds(until)

@@ -114,15 +114,20 @@ impl Service {
         let obstacle = self.look(project, |rows| {
             read_keys::obstacle(rows, task.code, &task.key, task.inherits_key)
         })?;
-        let (is_of_key, is_shared) = match obstacle {
-            _ if is_code_full => (false, false),
-            Some((Obstacle::KeyConcurrency { .. }, shared)) => (true, shared.is_some()),
-            Some((Obstacle::Concurrency { .. }, shared)) => (false, shared.is_some()),
+        let (is_of_key, shared) = match obstacle {
+            _ if is_code_full => (false, None),
+            Some((Obstacle::KeyConcurrency { .. }, shared)) => (true, shared),
+            Some((Obstacle::Concurrency { .. }, shared)) => (false, shared),
             Some(_) | None => return Ok(None),
         };
-        let limit = self.look(project, |rows| read_graces::limit_of(rows, task.code))?;
+        let limit = match shared {
+            Some(name) => {
+                self.look(project, |rows| read_graces::limit_of(rows, task.code, &name))?
+            }
+            None => None,
+        };
         let competes = |kept: &KeptTask| {
-            let has_limit = if is_shared { kept.limit == limit } else { kept.code == task.code };
+            let has_limit = limit.map_or(kept.code == task.code, |it| kept.limits.contains(&it));
             has_limit && (!is_of_key || *kept.key == *task.key)
         };
         Ok(self.find_kept(project, competes)?.map(|(runner, kept)| {

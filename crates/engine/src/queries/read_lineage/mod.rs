@@ -98,6 +98,8 @@ pub enum Link {
     Retry,
     OnSuccess,
     OnFailure,
+    /// `on_cancel` or `on_abort` of a cancelled task.
+    OnCancel,
     /// `OnSuccess` or `OnFailure`; the parent does not show which.
     Chain,
     Member,

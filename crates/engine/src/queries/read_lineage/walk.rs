@@ -154,6 +154,8 @@ impl Walk<'_> {
             self.links.is_partial |= may_have_more_outputs(&row);
             if has_error(&row) {
                 link = Link::OnFailure;
+            } else if row.state == TaskState::Ended(End::Cancelled) {
+                link = Link::OnCancel;
             } else if !may_have_more_outputs(&row) {
                 link = Link::OnSuccess;
             }

@@ -1,9 +1,11 @@
-//! The order of a refill among the functions of one shared limit.
+//! The order of a refill among the functions of a shared limit.
 //!
 //! Invariant: of the functions that could start a task of at least the same priority, the one whose
 //! last start is the oldest goes first. Among tasks with the same key, the key's own rotation decides.
 
 use std::cmp::Reverse;
+
+use bessemer_model::work::cost::FUNCTION_LIMITS_MAX;
 
 use super::{Line, Round, Stop};
 use crate::apply::work::OpenCode;
@@ -13,20 +15,37 @@ use crate::tables::limit;
 /// A task, by the index of its line and its index there.
 type Head = (usize, usize);
 
+/// The limits whose turns are compared for one start.
+const COMPARED_MAX: usize = 2 * FUNCTION_LIMITS_MAX;
+
 impl Line {
     fn is_under(&self, limit: u64) -> bool {
-        self.code.row.policy.link.as_ref().is_some_and(|link| link.limit == limit)
+        self.code.row.policy.link(limit).is_some()
     }
 }
 
 impl Round {
-    /// The task that takes the place of `first`, which is first by age.
+    /// The task that takes the place of `first`, which is first by age. A task whose turn it is
+    /// under one limit must also have the turn under its other limits.
     pub(super) fn take_turn(&self, state: &State, first: Head) -> Result<Head, Stop> {
-        let Some(link) = &self.lines[first.0].code.row.policy.link else { return Ok(first) };
+        let (mut next, mut compared) = (first, Vec::new());
+        while compared.len() < COMPARED_MAX {
+            let links = &self.lines[next.0].code.row.policy.links;
+            let Some(link) = links.iter().find(|link| !compared.contains(&link.limit)) else {
+                break;
+            };
+            compared.push(link.limit);
+            next = self.turn_under(state, next, link.limit)?;
+        }
+        Ok(next)
+    }
+
+    /// The task that takes the place of `first` under one of its limits.
+    fn turn_under(&self, state: &State, first: Head, limit: u64) -> Result<Head, Stop> {
         let priority = self.lines[first.0].tasks[first.1].priority;
         let mut rivals = vec![first];
         for (index, line) in self.lines.iter().enumerate() {
-            if index != first.0 && line.is_under(link.limit) {
+            if index != first.0 && line.is_under(limit) {
                 let heads = line.heads().filter(|(_, task)| task.priority >= priority);
                 let best =
                     heads.min_by_key(|(_, task)| (Reverse(task.priority), task.in_line_since));
@@ -34,7 +53,7 @@ impl Round {
             }
         }
         let code = |head: &Head| &self.lines[head.0].code;
-        rivals.sort_by_key(|head| code(head).row.policy.link.as_ref().map(|link| link.turn));
+        rivals.sort_by_key(|head| code(head).row.policy.link(limit).map(|link| link.turn));
         let next = rivals[0];
         if rivals.len() == 1 || code(&next).row.flow.waiting == 0 {
             return Ok(next);
@@ -45,8 +64,7 @@ impl Round {
                 .map(|row| row.map(|row| row.flow.key_name().into_owned()).unwrap_or_default())
         };
         let key = key_of(next)?;
-        let rotation =
-            limit::find_key(&state.rows, link.limit, &key)?.unwrap_or_default().functions;
+        let rotation = limit::find_key(&state.rows, limit, &key)?.unwrap_or_default().functions;
         for id in rotation {
             if let Some(rival) = rivals.iter().find(|rival| code(rival).id == id)
                 && key_of(*rival)? == key
@@ -57,23 +75,26 @@ impl Round {
         Ok(next)
     }
 
-    /// Reads the other lines of a function's shared limit again, if its start may have closed the
+    /// Reads the other lines of a function's shared limits again, if its start may have closed a
     /// limit or one of its keys.
     pub(super) fn follow_limit(
         &mut self,
         state: &mut State,
         started: &OpenCode,
     ) -> Result<(), Stop> {
-        let Some(link) = &started.row.policy.link else { return Ok(()) };
-        let is_other = |line: &Line| line.is_under(link.limit) && line.code.id != started.id;
-        let others =
-            Vec::from_iter(self.lines.iter().filter(|it| is_other(it)).map(|it| it.code.id));
-        if !others.is_empty()
-            && (started.row.flow.waiting > 0 || limit::get(&state.rows, link.limit)?.is_closed)
-        {
-            self.lines.retain(|line| !is_other(line));
-            for id in others {
-                self.read_line(state, id, None)?;
+        for link in &started.row.policy.links {
+            // The end of a claim can open the limit to functions that have no line.
+            self.needs_placer |= link.unused_claims > 0;
+            let is_other = |line: &Line| line.is_under(link.limit) && line.code.id != started.id;
+            let others =
+                Vec::from_iter(self.lines.iter().filter(|it| is_other(it)).map(|it| it.code.id));
+            if !others.is_empty()
+                && (started.row.flow.waiting > 0 || limit::get(&state.rows, link.limit)?.is_closed)
+            {
+                self.lines.retain(|line| !is_other(line));
+                for id in others {
+                    self.read_line(state, id, None)?;
+                }
             }
         }
         Ok(())

@@ -20,7 +20,7 @@ pub(super) struct Turns<'a> {
     pub view: &'a dyn KvRead,
     pub code: CodeId,
     pub flow: &'a CodeFlow,
-    pub link: Option<&'a Link>,
+    pub links: &'a [Link],
     pub priority: Priority,
     pub pool: &'a PoolName,
     /// The most tasks of one key that are wanted.
@@ -104,10 +104,10 @@ impl Turns<'_> {
         let queue = row.queues.iter().find(|queue| queue.turn == Some(turn));
         let first = queue.ok_or_else(|| Fault::corrupt("a turn has no queue", &prefix))?.first;
         let mut starts = row.starts_min(&self.flow.limits).min(row.waiting);
-        if let Some(link) = self.link
-            && let Some(shared) = limit::find_key(self.view, link.limit, name)?
-        {
-            starts = starts.min(shared.permits.starts_min(&link.limits));
+        for link in self.links {
+            if let Some(shared) = limit::find_key(self.view, link.limit, name)? {
+                starts = starts.min(shared.permits.starts_min(&link.limits));
+            }
         }
         let left = starts.min(count.min(self.per_key) as u64) as usize;
         Ok(Cursor { turn, prefix, ids: [first].into(), last: first, left })
