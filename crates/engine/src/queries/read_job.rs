@@ -22,6 +22,9 @@ use crate::task_group::identity::original_id;
 const SUCCESSOR_VARIABLE: &str = "BESSEMER_SUCCESSOR";
 /// Tells the task of an `on_failure` or `on_cancel` how its job has ended.
 const ENDED_VARIABLE: &str = "BESSEMER_ENDED";
+/// Tells a handler that the task has `checked_arguments`. JavaScript has no other way to tell a
+/// parameter that a release has added from an optional one that the caller left out.
+const CHECKED_VARIABLE: &str = "BESSEMER_CHECKED";
 
 /// The value of `ENDED_VARIABLE`, from the attributes of the handover.
 fn ended_job(attributes: &[Attribute]) -> Option<String> {
@@ -111,6 +114,9 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     }
     if settings.program.warm && row.parent.is_some() {
         variables.extend(ended_job(&attributes).map(|job| (ENDED_VARIABLE.into(), job.into())));
+    }
+    if settings.program.warm && row.flow.is_checked {
+        variables.push((CHECKED_VARIABLE.into(), "1".into()));
     }
     if let Some(source) = row.only_source() {
         variables.extend(environment(view, source)?);
