@@ -11,7 +11,8 @@ use bessemer_wire_core::v1;
 
 use super::codes::{self, Package};
 use super::document::{Node, Problems, suggest};
-use super::{keys, triggers};
+use super::signature::Signature;
+use super::{aliases, keys, triggers};
 
 /// In the order of deletion: a trigger goes before its target.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -103,6 +104,7 @@ impl Spec {
 }
 
 /// A key that names a code package or a queue.
+#[derive(Clone)]
 pub struct Reference {
     pub at: String,
     pub to: Id,
@@ -141,6 +143,10 @@ pub struct App {
     pub packages: Vec<Package>,
     /// The shared limits that functions declare with settings, each with its first place.
     pub declared_limits: BTreeMap<String, (v1::LimitSettings, String)>,
+    /// The function's own name, by each of its aliases. These are in `resources` too.
+    pub aliases: BTreeMap<String, String>,
+    /// By the function's own name.
+    pub signatures: BTreeMap<String, Signature>,
 }
 
 impl App {
@@ -152,7 +158,14 @@ impl App {
         let mut problems = Problems::default();
         triggers::add(&mut app, root, &mut problems);
         codes::add(&mut app, root, manifest, &mut problems)?;
+        aliases::add(&mut app, &mut problems);
         problems.finish(app)
+    }
+
+    /// `None` unless an SDK has described the parameters of the function with this name or alias.
+    pub fn signature(&self, name: &str) -> Option<&Signature> {
+        let name = self.aliases.get(name).map_or(name, String::as_str);
+        self.signatures.get(name).filter(|signature| signature.is_known())
     }
 
     /// Records the secret, or the list of secrets, that `key` names.

@@ -6,16 +6,20 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::document::{Node, Problems};
+use super::signature::Signature;
 
 /// The number of a function's arguments, positional and keyword together.
-#[derive(Clone, Copy, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 pub struct Arity {
+    #[serde(default)]
     min: usize,
     max: Option<usize>,
+    #[serde(flatten)]
+    pub signature: Signature,
 }
 
 impl Arity {
-    pub fn check_schedules(self, function: &str, root: &Node, problems: &mut Problems) {
+    pub fn check_schedules(&self, function: &str, root: &Node, problems: &mut Problems) {
         for (_, node) in root.enabled("schedules").filter(|(_, it)| it.text("code") == function) {
             if let Err(why) = self.check(&node.text("payload")) {
                 let remedy = "write payload = { args = [...] }";
@@ -25,7 +29,7 @@ impl Arity {
         }
     }
 
-    fn check(self, payload: &str) -> Result<(), String> {
+    fn check(&self, payload: &str) -> Result<(), String> {
         check_payload(payload)?;
         let is_call_key = |key: &String| key == "args" || key == "kwargs";
         let count = match serde_json::from_str(payload) {

@@ -105,6 +105,14 @@ pub struct Function {
     arguments: Arity,
 }
 
+impl Function {
+    /// Those in its source.
+    pub fn aliases(&self) -> impl Iterator<Item = &str> {
+        let given = self.settings.get("aliases").and_then(Value::as_array);
+        given.into_iter().flatten().filter_map(Value::as_str)
+    }
+}
+
 /// Call it after the queues were added.
 pub fn add(
     app: &mut App,
@@ -188,12 +196,19 @@ pub fn add_functions(
         }
     }
     functions.retain(|function| overrides.get(&function.name).is_enabled());
+    let mut aliases =
+        Vec::from_iter(functions.iter().flat_map(Function::aliases).map(String::from));
+    let tables = root.enabled("code").chain(root.enabled("functions"));
+    aliases.extend(tables.flat_map(|(_, table)| table.list("aliases")));
+    let aliases = BTreeSet::from_iter(aliases);
     let codes = app.names(Kind::Code).chain(functions.iter().map(|function| &function.name));
+    let codes = codes.chain(&aliases);
     let granted =
         grants(root, &app.name, on_workers, codes.collect(), app.names(Kind::Queue).collect());
     let mut ignored = BTreeSet::new();
     for Function { name, handler, file, line, mut settings, arguments } in functions {
         arguments.check_schedules(&name, root, problems);
+        app.signatures.insert(name.clone(), arguments.signature);
         let path = dir.join(&file);
         let at = match file.as_os_str().is_empty() {
             true => format!("the function {}", escaped(&name)),
@@ -205,6 +220,7 @@ pub fn add_functions(
         let declared = settings.remove("shared_limit");
         let mut options = Node::from_json(&at, as_manifest(settings));
         keys::FUNCTION.check(&name, &mut options, problems);
+        super::aliases::check_overrides((&name, &mut options), root, runtime.is_empty(), problems);
         if let Some((limit, Value::Object(given))) = options.optional("limit").zip(declared) {
             super::limits::add_declared(app, root, (&limit, &at), given, problems);
         }
@@ -460,7 +476,8 @@ fn resource(
     problems: &mut Problems,
 ) -> Resource {
     let mut references = Vec::new();
-    let [on_success, on_failure] = ["on_success", "on_failure"].map(|key| {
+    let destinations = ["on_success", "on_failure", "on_cancel"];
+    let [on_success, on_failure, on_cancel] = destinations.map(|key| {
         let text = node.optional(key)?;
         let (to, code, queue) = match text.split_once(':')? {
             ("code", name) => (Kind::Code.named(name), name, ""),
@@ -515,6 +532,8 @@ fn resource(
         allow: node.list("allow"),
         on_success,
         on_failure,
+        on_cancel,
+        aliases: node.list("aliases"),
         pool: node.text("pool"),
         timeout_ms: node.ms("timeout"),
         memory_mib: node.count("memory_mib"),

@@ -4,6 +4,7 @@
 //! Invariant: nothing is written before a plan without problems exists, and none of a deploy's
 //! state is on this machine.
 
+pub mod aliases;
 pub mod app;
 pub mod apply;
 pub mod arity;
@@ -26,8 +27,10 @@ pub mod plan;
 pub mod receivers;
 mod schema;
 mod setting;
+pub mod signature;
 mod sweeper;
 mod syntax;
 #[cfg(test)]
 mod tests;
 pub mod triggers;
+pub mod unfinished;

@@ -247,6 +247,7 @@ pub async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Sp
     let mut settings = code.settings.unwrap_or_default();
     // The API shows an inherited pool as the default one.
     let next = settings.on_success.iter_mut().chain(&mut settings.on_failure);
+    let next = next.chain(&mut settings.on_cancel);
     next.filter(|to| to.pool == DEFAULT_POOL).for_each(|to| to.pool.clear());
     let concurrency_max = settings.concurrency_max;
     Ok(Spec::Code(Box::new(v1::Code {

@@ -1,4 +1,5 @@
-//! Finds accepted work that will hand over to a code package or a queue when it ends.
+//! Finds accepted work that will hand over to a code package or a queue when it ends, or that needs
+//! its own function to continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +8,7 @@ use bessemer_connection::session::Session;
 use bessemer_wire_core::v1::{self, TaskGroupState, TaskState};
 
 use super::app::{Id, Kind};
+use super::unfinished::jobs;
 
 const UNFINISHED: [TaskState; 4] =
     [TaskState::Delayed, TaskState::Waiting, TaskState::Preparing, TaskState::Running];
@@ -59,7 +61,42 @@ pub async fn uses(
             next = page.next;
         }
     }
+    for target in targets.iter().filter(|id| id.kind == Kind::Code) {
+        if let Some(jobs) = own_jobs(session, &target.name).await? {
+            let why = format!("has {jobs} (after a rename, add aliases=[{:?}])", target.name);
+            uses.insert(target.clone(), why);
+        }
+    }
     Ok(uses)
+}
+
+/// Describes the jobs that a deletion of the function would harm. The tasks of a deleted code package
+/// still run, but a suspended job can no longer be retried, or call what is pruned with it.
+async fn own_jobs(session: &mut Session, name: &str) -> anyhow::Result<Option<String>> {
+    let code = session.call(v1::GetCodeRequest { code: name.into(), ..Default::default() }).await?;
+    if code.waiting == 0 {
+        return Ok(None);
+    }
+    if code.settings.is_some_and(|settings| settings.on_workers) {
+        return Ok(Some(jobs(code.waiting)));
+    }
+    let mut next = Some(String::new());
+    while let Some(previous) = next {
+        let request = v1::ListTasksRequest {
+            code: name.into(),
+            states: vec![TaskState::Delayed.into()],
+            suspended: true,
+            previous,
+            per_page: bessemer_model::limits::PER_PAGE_MAX,
+            ..Default::default()
+        };
+        let page = session.call(request).await?;
+        if let Some(task) = page.tasks.iter().find(|task| task.wait.is_some()) {
+            return Ok(Some(format!("the suspended task {}", task.id)));
+        }
+        next = page.next;
+    }
+    Ok(None)
 }
 
 /// The destinations and `on_abort` of each retained revision. A task keeps those of its own.
@@ -70,9 +107,10 @@ async fn destinations(session: &mut Session, code: &str) -> anyhow::Result<BTree
             v1::ListRevisionsRequest { code: code.into(), previous, ..Default::default() };
         let page = session.call(request).await?;
         for v1::Revision { revision, settings, .. } in page.revisions {
-            let v1::CodeSettings { on_success, on_failure, on_abort, .. } =
+            let v1::CodeSettings { on_success, on_failure, on_cancel, on_abort, .. } =
                 settings.unwrap_or_default();
-            all.extend(on_success.into_iter().chain(on_failure).map(|to| (revision, id(to))));
+            let given = [on_success, on_failure, on_cancel].into_iter().flatten();
+            all.extend(given.map(|to| (revision, id(to))));
             all.extend((!on_abort.is_empty()).then(|| (revision, Kind::Code.named(on_abort))));
         }
         next = page.next;

@@ -193,6 +193,7 @@ impl Printing {
                     End::Complete if wait.is_some() => "suspended",
                     End::Complete => "complete",
                     End::Error if ran.cause == Some(Cause::Throttled) => "throttled",
+                    End::Error if ran.cause == Some(Cause::Unfit) => "unfit",
                     End::Error if ran.cause == Some(Cause::Killed) => "interrupted",
                     End::Error => "error",
                     End::TimedOut => "timed_out",

@@ -8,6 +8,7 @@ mod launch;
 mod name;
 mod register;
 mod release;
+mod unfinished;
 mod unnamed;
 mod version;
 
@@ -34,7 +35,7 @@ use bessemer_deploy::document::{Node, Problems};
 use bessemer_deploy::manifest::{MANIFEST, read_manifest};
 use bessemer_deploy::origin::git_commit;
 use bessemer_deploy::plan::Options;
-use bessemer_deploy::{keys, triggers};
+use bessemer_deploy::{aliases, keys, triggers};
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct ApplicationArgs {
@@ -138,7 +139,7 @@ pub struct Found {
 pub struct Registration {
     /// `python` or `node`, and empty for a command.
     pub runtime: String,
-    /// By function name; at least one.
+    /// By function name and alias; at least one.
     pub handlers: BTreeMap<String, String>,
     /// `default`, and those that the functions and their triggers name.
     pub pools: BTreeSet<String>,
@@ -235,7 +236,7 @@ impl Found {
         let functions = described.functions.iter();
         let functions =
             functions.filter(|it| self.root.get("functions").get(&it.name).is_enabled());
-        let handlers: BTreeMap<_, _> =
+        let mut handlers: BTreeMap<_, _> =
             functions.map(|it| (it.name.clone(), it.handler.clone())).collect();
         if handlers.is_empty() {
             let others = described.omitted_modules();
@@ -257,6 +258,9 @@ impl Found {
             return Err(ended(Exit::Usage, why));
         }
         let app = self.app(&described, &configured)?;
+        for (alias, name) in &app.aliases {
+            handlers.insert(alias.clone(), handlers[name].clone());
+        }
         let mut pools = BTreeSet::from([DEFAULT_POOL.to_owned()]);
         pools.extend(described.pools.iter().cloned());
         app.resources.values().for_each(|resource| add_pools(&resource.node, &mut pools));
@@ -309,7 +313,9 @@ impl Found {
 
     /// Leaves out `[code]` tables, the functions of other workers, and the triggers of both.
     fn app(&self, described: &Described, configured: &Configured) -> anyhow::Result<App> {
-        let is_own = |name: &String| described.functions.iter().any(|it| it.name == *name);
+        let functions = described.functions.iter();
+        let own = BTreeSet::from_iter(functions.flat_map(|it| it.aliases().chain([&*it.name])));
+        let is_own = |name: &String| own.contains(name.as_str());
         let (mut root, mut problems) =
             (Node::from_json(&self.root.at, json!({})), Problems::default());
         for (at, part) in &configured.manifests {
@@ -356,6 +362,7 @@ impl Found {
         }
         app.require_secrets(&root, "secrets");
         codes::add_functions(&mut app, &root, (&self.dir, described.clone()), None, &mut problems);
+        aliases::add(&mut app, &mut problems);
         problems.finish(app)
     }
 }

@@ -78,12 +78,17 @@ impl Registration {
         })
     }
 
-    /// Applies the registration whenever it has been superseded, and no other version has had a
-    /// worker, for `alone_min`. It ends only if the token may not do that.
+    /// Warns of unfinished jobs that the release cannot run. Then applies the registration whenever
+    /// it has been superseded, and no other version has had a worker, for `alone_min`. It ends only if
+    /// the token may not do that.
     pub async fn follow(mut self, mut session: Session, file: CurrentFile, alone_min: Duration) {
-        if self.standing(&mut session).await.is_ok_and(|it| it != Standing::Superseded) {
-            file.show("start").await;
-        }
+        let warning = self.warn_of_unfinished_jobs(session.clone());
+        let showing = async {
+            if self.standing(&mut session).await.is_ok_and(|it| it != Standing::Superseded) {
+                file.show("start").await;
+            }
+        };
+        tokio::join!(warning, showing);
         let mut since = None;
         loop {
             match self.is_left_alone(&mut session).await {

@@ -40,6 +40,7 @@ pub(super) fn ends(call: &Ran, size: usize) -> Option<Vec<(&'static str, String)
     let end = |Entry { error, cause }| match (error, cause.as_deref().and_then(Cause::of_handler)) {
         (None, _) => ("complete", String::new()),
         (Some(error), Some(Cause::Throttled)) => ("throttled", error),
+        (Some(error), Some(Cause::Unfit)) => ("unfit", error),
         (Some(error), _) => ("error", error),
     };
     Some(entries.into_iter().map(end).collect())

@@ -20,6 +20,7 @@ use bessemer_deploy::manifest::{MANIFEST, directory, read_manifest};
 use bessemer_deploy::notifications::NotificationPlan;
 use bessemer_deploy::origin::git_commit;
 use bessemer_deploy::plan::{Change, Options, Plan, Step};
+use bessemer_deploy::unfinished::{Unfinished, undeclared_warning};
 use bessemer_deploy::{build, codes, keys};
 use bessemer_wire_core::v1::RevisionPolicy;
 use clap::builder::NonEmptyStringValueParser;
@@ -49,7 +50,8 @@ pub struct DeployArgs {
     #[arg(long)]
     prune: bool,
     /// With --prune, also delete queues and subscribers that have messages, functions that
-    /// are used from outside the application, and destinations of unfinished groups and tasks.
+    /// have suspended jobs or are used from outside the application, and destinations of
+    /// unfinished groups and tasks.
     #[arg(long, requires = "prune")]
     force: bool,
     /// Take over resources of the manifest that exist already and belong to no application.
@@ -163,8 +165,27 @@ pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed
         true => backlog::predict(session, &codes, move_waiting, &new_revisions(&plan)).await?,
         false => backlog::settle(session, &codes, move_waiting, moved).await?,
     };
+    // The deploy has succeeded, even if its token may not read tasks.
+    let _ = warn_of_unfinished_jobs(session, &app, &plan).await;
     summarize(&app, &plan, &notifications, backlog, args.dry_run, access.json);
     Ok(Deployed { codes })
+}
+
+async fn warn_of_unfinished_jobs(
+    session: &mut Session,
+    app: &App,
+    plan: &Plan,
+) -> anyhow::Result<()> {
+    let unfinished = Unfinished::read(session).await?;
+    for code in unfinished.undeclared(session, app).await? {
+        // Workers may register further functions of the application.
+        let is_deployed = code.settings.as_ref().is_some_and(|settings| !settings.on_workers);
+        if is_deployed && plan.kept.contains(&Kind::Code.named(&code.name)) {
+            warn(&escaped(&undeclared_warning(code)));
+        }
+    }
+    unfinished.unfit(session, app).await?.iter().for_each(|warning| warn(&escaped(warning)));
+    Ok(())
 }
 
 /// The existing functions that get a revision, and whether their waiting tasks follow it.
