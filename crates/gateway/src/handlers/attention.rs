@@ -69,6 +69,7 @@ fn shown(item: AttentionItem) -> v1::AttentionItem {
         AttentionKind::CodeMissing => v1::AttentionKind::CodeMissing,
         AttentionKind::NodesDiffer => v1::AttentionKind::NodesDiffer,
         AttentionKind::NoWorker => v1::AttentionKind::NoWorker,
+        AttentionKind::ArgumentsUnfit => v1::AttentionKind::ArgumentsUnfit,
         AttentionKind::TasksFailed => v1::AttentionKind::TasksFailed,
         AttentionKind::ScheduleSkipped => v1::AttentionKind::ScheduleSkipped,
         AttentionKind::OutboxRefused => v1::AttentionKind::OutboxRefused,

@@ -216,6 +216,12 @@ fn write_codes(out: &mut Writer<'_, '_, CodeSample>) -> fmt::Result {
         &["project", "code"],
     );
     out.each(unresolved, |it| Some(Value::Count(it.stats.unresolved_failures)))?;
+    let unfit = Family::gauge(
+        "bessemer_code_unfit_tasks",
+        "Tasks that wait because their arguments do not fit the function, counted up to 1,000",
+        &["project", "code"],
+    );
+    out.each(unfit, |it| Some(Value::Count(it.unfit_tasks)))?;
     let wait = Family::histogram(
         "bessemer_task_wait_seconds",
         "Time from the end of a task's delay to its first start, recorded when the task ends",

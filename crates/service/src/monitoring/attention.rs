@@ -79,6 +79,7 @@ pub enum AttentionKind {
     CodeMissing,
     NodesDiffer,
     NoWorker,
+    ArgumentsUnfit,
     WorkerLost,
     TasksFailed,
     ScheduleSkipped,
@@ -98,7 +99,7 @@ pub struct AttentionItem {
     pub detail: String,
     /// Why `task` failed. Its code wrote this text, so it can contain application data.
     pub error: Option<String>,
-    /// The newest failure, or the task that blocks a schedule.
+    /// The newest failure, the oldest unfit task, or the task that blocks a schedule.
     pub task: Option<TaskId>,
     /// The worker version in which `error` first appeared.
     pub version: Option<VersionId>,
@@ -150,8 +151,10 @@ impl Examination {
         let mut search = Search { of: &self, view, now, found: Attention::default() };
         search.quotas(&project)?;
         search.queues(&project)?;
-        for code in read_stats::codes(view, &self.project, "", CODES_MAX as u32, now)? {
-            search.code(&code)?;
+        let codes = read_stats::codes(view, &self.project, "", CODES_MAX as u32, now)?;
+        let dropped = search.dropped_functions(&codes)?;
+        for code in &codes {
+            search.code(code, dropped.get(&code.name))?;
         }
         for code in read_stats::unknown_codes(view, &self.project, now)? {
             search.unknown_function(&code)?;
@@ -430,12 +433,14 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn code(&mut self, code: &CodeStats) -> Result<(), Fault> {
+    /// `dropped_by` names its application, if that has workers and none has the function.
+    fn code(&mut self, code: &CodeStats, dropped_by: Option<&String>) -> Result<(), Fault> {
         let name = code.name.as_str();
         if !self.of.caller.sees(name) {
             return Ok(());
         }
         self.unresolved_failures(code)?;
+        self.unfit_tasks(code)?;
         let failure_age = code.last_failure.map(|(at, _)| self.age_of(at));
         let failed = code.failed_last_hour.max(1);
         let ended = failed + code.completed_last_hour;
@@ -451,6 +456,9 @@ impl Search<'_> {
         if code.paused {
             let detail = format!("Paused, with {} waiting.", tasks());
             self.add((AttentionKind::CodePaused, name), code.waiting, age, detail);
+        } else if let Some(application) = dropped_by {
+            let name = Some(application.as_str()).filter(|name| self.of.caller.sees(name));
+            self.stranded_tasks(code, name.unwrap_or("its application"));
         } else if let Some(why) = self.missing_worker(code)? {
             let detail = format!("{} waiting. {why}.", tasks());
             self.add((AttentionKind::NoWorker, name), code.waiting, age, detail);

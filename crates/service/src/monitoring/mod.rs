@@ -6,6 +6,7 @@
 
 mod attention;
 mod attention_history;
+mod attention_releases;
 mod explain;
 mod queue_routes;
 mod ranking;
@@ -21,6 +22,8 @@ pub use scrape::{CodeSample, PeerSample, ProjectSample, QueueSample, Scrape, Wor
 
 /// Queues that one request for what needs attention reads. Larger projects rely on the ranking.
 const QUEUES_EXAMINED_MAX: usize = 1_000;
+/// Tasks of one function that are counted because their arguments do not fit it.
+const UNFIT_TASKS_COUNTED_MAX: usize = 1_000;
 
 /// One value for each kind of thing that has its own metric series.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -14,7 +14,7 @@ use bessemer_engine::read_steps::{self, StepUsage};
 use bessemer_engine::read_task_groups::{self, GroupUsage};
 use bessemer_engine::read_work::{self, Page};
 use bessemer_engine::read_workers::{self, WorkerPool};
-use bessemer_engine::{Fault, read};
+use bessemer_engine::{Fault, read, read_unfit};
 use bessemer_model::egress::EgressOwner;
 use bessemer_model::{CodeName, Millis, NodeId, PoolName, ProjectId, QueueName};
 use bessemer_seam::BoxFuture;
@@ -65,6 +65,8 @@ pub struct CodeSample {
     pub stats: CodeStats,
     /// 0 if no task waits.
     pub oldest_waiting_age: Millis,
+    /// Tasks that wait because their arguments do not fit, up to 1,000.
+    pub unfit_tasks: u64,
 }
 
 #[derive(Debug)]
@@ -344,7 +346,11 @@ fn code_sample(
     let Some(stats) = stats else { return Ok(None) };
     let oldest_waiting_age = reads::waiting_age(group.view, &stats, group.now)?.unwrap_or_default();
     let project = project.clone();
-    Ok(Some(CodeSample { project, stats, oldest_waiting_age }))
+    let unfit_tasks = match stats.delayed + stats.waiting {
+        0 => 0,
+        _ => read_unfit::tasks(group.view, stats.id, super::UNFIT_TASKS_COUNTED_MAX)?.len() as u64,
+    };
+    Ok(Some(CodeSample { project, stats, oldest_waiting_age, unfit_tasks }))
 }
 
 fn project_sample(

@@ -95,7 +95,8 @@ fn severity(kind: &str) -> &'static str {
         "no_worker" | "node_down" | "node_diverged" => "critical",
         "tasks_failed" | "tasks_failing" | "task_group_failed" | "dead_letters"
         | "pushes_failed" | "subscriber_failing" | "code_missing" | "outbox_refused"
-        | "multiplying_loop" | "nodes_differ" | "backup_failing" | "disk_low" => "error",
+        | "multiplying_loop" | "nodes_differ" | "backup_failing" | "disk_low"
+        | "arguments_unfit" => "error",
         "code_paused" | "queue_paused" => "info",
         _ => "warning",
     }
