@@ -78,6 +78,7 @@ fn link(link: Link) -> LineageLink {
         Link::Retry => LineageLink::Retry,
         Link::OnSuccess => LineageLink::OnSuccess,
         Link::OnFailure => LineageLink::OnFailure,
+        Link::OnCancel => LineageLink::OnCancel,
         Link::Chain => LineageLink::Chain,
         Link::Member => LineageLink::Member,
         Link::Callback => LineageLink::Callback,
