@@ -56,6 +56,13 @@ pub struct Destinations {
     /// Runner pool for the function of --on-failure. Default: the function's, or default.
     #[arg(long, value_name = "POOL", requires = "on_failure")]
     on_failure_pool: Option<String>,
+    /// Hand the payload of each job that is cancelled, is superseded or expires to queue:NAME or
+    /// code:NAME.
+    #[arg(long, value_name = "DESTINATION", value_parser = destination)]
+    on_cancel: Option<TaskDestination>,
+    /// Runner pool for the function of --on-cancel. Default: the function's, or default.
+    #[arg(long, value_name = "POOL", requires = "on_cancel")]
+    on_cancel_pool: Option<String>,
 }
 
 impl Destinations {
@@ -67,6 +74,11 @@ impl Destinations {
     pub fn on_failure(&self) -> Option<TaskDestination> {
         let pool = self.on_failure_pool.clone().unwrap_or_default();
         self.on_failure.clone().map(|given| TaskDestination { pool, ..given })
+    }
+
+    pub fn on_cancel(&self) -> Option<TaskDestination> {
+        let pool = self.on_cancel_pool.clone().unwrap_or_default();
+        self.on_cancel.clone().map(|given| TaskDestination { pool, ..given })
     }
 }
 

@@ -1,6 +1,7 @@
 //! `bessemer task`: submits tasks, and shows their state and logs.
 
 mod actions;
+mod cost;
 mod group;
 mod history;
 mod reference;
@@ -46,6 +47,8 @@ pub enum TaskCommand {
         "task submit resize photo.jpg --wait",
         "task submit resize - --delay-secs 60 < payload.json",
         "task submit reindex 42 --unique user-42 --replace --delay-secs 5",
+        "task submit ingest report.pdf --unique document-7 --supersede 12",
+        "task submit summarize 42 --cost 1800",
     ]))]
     Submit(SubmitArgs),
     /// List jobs, newest first.
@@ -130,6 +133,7 @@ pub enum TaskCommand {
     #[command(after_help = examples(&[
         "task delete 7461736b0000000000000001",
         "task delete --all --key customer-7 --dry-run",
+        "task delete --all --key customer-7 --cancel",
     ]))]
     Delete(history::DeleteArgs),
     /// Show for each function how many finished tasks are kept, and since when.
@@ -137,6 +141,7 @@ pub enum TaskCommand {
     /// Run a task again as a new task, and print the new id; or retry all failed tasks that match.
     #[command(after_help = examples(&[
         "task retry 7461736b0000000000000001",
+        "task retry 7461736b0000000000000001 --payload - < corrected.json",
         "task retry --all --function resize --ended-since 2h --dry-run",
         "task retry --all --cause 3f1c59b02a6de847",
         "task retry --all --function resize --to-pool large",
@@ -208,6 +213,15 @@ pub struct SubmitArgs {
     /// times the delay, and at least 300.
     #[arg(long, value_name = "SECS", value_parser = whole_number, requires = "replace")]
     delay_max_secs: Option<u64>,
+    /// With --unique: a number that grows with each newer job. A higher number than the value has
+    /// had cancels the older job and its children. Otherwise the newest job is used.
+    #[arg(long, value_name = "N", value_parser = whole_number, requires = "unique")]
+    #[arg(conflicts_with_all = ["replace", "once", "group"])]
+    supersede: Option<u64>,
+    /// What each start counts as under the function's highest rate, instead of 1. LIMIT=N sets it
+    /// for one shared limit. Repeatable.
+    #[arg(long, value_name = "[LIMIT=]N", value_parser = cost::parse)]
+    cost: Vec<cost::Cost>,
     /// Name by which `bessemer task reference` finds the task and its retries.
     #[arg(long, value_name = "NAME", conflicts_with = "group")]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -231,6 +245,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         TaskCommand::Submit(args) => {
             session.set_trace(args.trace.context()?);
+            let (cost, limit_costs) = cost::split(args.cost)?;
             let task = NewTask {
                 code: args.code,
                 payload: payload(&args.payload)?.into(),
@@ -247,11 +262,16 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
                 expires_ms: ms(args.expires_secs),
                 replace: args.replace,
                 delay_max_ms: ms(args.delay_max_secs),
+                supersede: args.supersede,
+                cost,
+                limit_costs,
                 ..NewTask::default()
             };
             let response = args.membership.submit(&mut session, task).await?;
             let (id, existed) = (response.ids.concat(), response.existed.contains(&true));
-            if existed && !json {
+            if existed && !json && args.supersede.is_some() {
+                eprintln!("no task was created: task {id} has the same number or a higher one");
+            } else if existed && !json {
                 let change = if args.replace { "was updated" } else { "is unchanged" };
                 eprintln!("task {id} already exists, and {change}");
             }

@@ -67,6 +67,10 @@ pub struct RetryArgs {
     /// Run saved steps and waits again. Default: a retry resumes after them.
     #[arg(long)]
     fresh: bool,
+    /// Replace the payload, and keep the saved steps. A job that is suspended, delayed or waiting
+    /// gets it in place. `-` reads standard input.
+    #[arg(long, conflicts_with = "all")]
+    payload: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -119,7 +123,9 @@ fn unfinished_state(word: &str) -> Result<StateFilter, String> {
 pub async fn retry(target: &Target, args: RetryArgs, json: bool) -> anyhow::Result<()> {
     let (pool, keep_due, fresh) = (args.to_pool.unwrap_or_default(), args.keep_due, args.fresh);
     if let Some(task) = args.task {
-        let request = RetryTaskRequest { task, pool, keep_due, fresh, ..Default::default() };
+        let payload = args.payload.as_deref().map(super::payload).transpose()?.map(Into::into);
+        let request =
+            RetryTaskRequest { task, pool, keep_due, fresh, payload, ..Default::default() };
         return retry_one(&mut target.session()?, request, args.now, json).await;
     }
     args.filters.refuse_empty(&args.content, args.cause.as_deref())?;
@@ -218,8 +224,9 @@ async fn retry_one(
         let why = format!("the task is not due until {}. {CHOOSE_START}", moment(last.due_at_ms));
         return Err(ended(Exit::Usage, why));
     }
+    let is_edit = request.payload.is_some();
     let new = session.call(request).await?;
-    if let Some(last) = last.as_ref().filter(|_| !json && !new.existed) {
+    if let Some(last) = last.as_ref().filter(|last| !json && !new.existed && last.id != new.id) {
         super::group::hint_retry(session, last.group.clone()).await;
     }
     match last.filter(|last| last.ended_at_ms.is_none()).map(|last| last.id) {
@@ -228,6 +235,7 @@ async fn retry_one(
             "no task was created: task {} is an unfinished try, or has the same unique value",
             new.id
         ),
+        Some(id) if is_edit && id == new.id => eprintln!("task {id} has the new payload"),
         Some(id) => eprintln!("this retry takes the place of the waiting retry, task {id}"),
         None => {}
     }
@@ -280,7 +288,7 @@ impl Bulk {
     ) -> anyhow::Result<()> {
         let mut session = target.session()?;
         // Cancelling goes from the newest, so that a freed slot starts no other listed task.
-        let Matches { mut ids, not_due, groups } =
+        let Matches { mut ids, not_due, groups, .. } =
             all_matches(&mut session, request.clone()).await?;
         if ids.is_empty() {
             hint_missing_code(&mut session, &request.code).await;
@@ -399,6 +407,8 @@ fn is_not_due(task: &Task) -> bool {
 pub(super) struct Matches {
     /// Newest first.
     pub ids: Vec<String>,
+    /// Those of `ids` that have not ended, each after the id of its job's first try.
+    pub unfinished: BTreeSet<(String, String)>,
     not_due: usize,
     /// Of which the tasks are members or callbacks.
     groups: BTreeSet<String>,
@@ -409,14 +419,18 @@ pub(super) async fn all_matches(
     request: ListTasksRequest,
 ) -> anyhow::Result<Matches> {
     let (paging, mut not_due, mut groups) = (Paging::ALL, 0, BTreeSet::new());
+    let mut unfinished = BTreeSet::new();
     let found = paging.fetch(async |previous, per_page| {
         let mut page =
             session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
         page.tasks.retain(|task| is_selected(&request, task));
         not_due += page.tasks.iter().filter(|task| is_not_due(task)).count();
         groups.extend(page.tasks.iter().filter_map(|task| task.group.clone()));
+        for Task { id, original, .. } in page.tasks.iter().filter(|it| it.ended_at_ms.is_none()) {
+            unfinished.insert((original.as_ref().unwrap_or(id).clone(), id.clone()));
+        }
         Ok(Page { entries: page.tasks.into_iter().map(|task| task.id).collect(), next: page.next })
     });
     let ids = found.await?.entries;
-    Ok(Matches { ids, not_due, groups })
+    Ok(Matches { ids, unfinished, not_due, groups })
 }

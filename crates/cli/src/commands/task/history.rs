@@ -1,21 +1,29 @@
 //! `bessemer task history` and `task delete`: how far back finished tasks reach, and erasing them.
 
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
 use anyhow::Context;
 use bessemer_connection::access::Target;
 use bessemer_connection::exit::{Exit, ended};
+use bessemer_connection::session::Session;
 use bessemer_connection::terminal::escaped;
 use bessemer_model::units::ByteSize;
 use bessemer_wire_core::diff::duration;
 use bessemer_wire_core::v1::{
-    BulkDeleteTasksRequest, DeleteTaskRequest, GetTaskHistoryRequest, ListTasksRequest,
+    BulkDeleteTasksRequest, DeleteTaskRequest, DeleteTaskResponse, GetTaskHistoryRequest, KeptTask,
+    ListTasksRequest,
 };
 
-use super::actions::{BATCH_MAX, all_matches};
-use super::search::{Content, EndTimes, Filters, hint_missing_code};
+use super::actions::{BATCH_MAX, Matches, all_matches};
+use super::search::{Content, EndTimes, Filters, hint_missing_code, last_try};
 use crate::commands::output::{moment, print, row, show, table};
 
 /// Tasks whose reasons are printed.
 const REASONS_MAX: usize = 10;
+/// How long `--cancel` waits for running tasks to stop, and how often it tries again meanwhile.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(30);
+const STOP_POLL_PERIOD: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub struct DeleteArgs {
@@ -39,6 +47,10 @@ pub struct DeleteArgs {
     /// Count the matching tasks, and delete none.
     #[arg(long)]
     dry_run: bool,
+    /// Cancel unfinished tasks first, without running on_cancel, and wait up to 30 seconds for
+    /// running ones to stop.
+    #[arg(long)]
+    cancel: bool,
 }
 
 pub async fn history(target: &Target, json: bool) -> anyhow::Result<()> {
@@ -65,10 +77,14 @@ pub async fn history(target: &Target, json: bool) -> anyhow::Result<()> {
 }
 
 pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Result<()> {
-    let mut session = target.session()?;
+    let (mut session, cancel) = (target.session()?, args.cancel);
+    let verb = if cancel { "Cancel and delete" } else { "Delete" };
     if let Some(task) = args.task {
-        target.confirm(&escaped(&format!("Delete task {task} and its other tries")))?;
-        let deleted = session.call(DeleteTaskRequest { task, ..Default::default() }).await?;
+        target.confirm(&escaped(&format!("{verb} task {task} and its other tries")))?;
+        let deleted = match cancel && cancel_and_delete(&mut session, &task).await? {
+            true => DeleteTaskResponse::default(),
+            false => session.call(DeleteTaskRequest { task, ..Default::default() }).await?,
+        };
         show(json, &deleted, "deleted");
         return Ok(());
     }
@@ -82,25 +98,29 @@ pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Re
             "--all needs a filter, such as --function, --key or --label",
         ));
     }
-    let ids = all_matches(&mut session, request.clone()).await?.ids;
-    let (matched, mut deleted, mut kept) = (ids.len(), 0, Vec::new());
-    let noun = if matched == 1 { "task" } else { "tasks" };
-    if matched == 0 {
+    let mut ids = in_order(all_matches(&mut session, request.clone()).await?, cancel);
+    let noun = |count: usize| if count == 1 { "task" } else { "tasks" };
+    if ids.is_empty() {
         hint_missing_code(&mut session, &request.code).await;
     } else if !args.dry_run {
-        target.confirm(&format!("Delete {matched} {noun} of project {}", session.project()))?;
+        let (count, project) = (ids.len(), session.project());
+        target.confirm(&format!("{verb} {count} {} of project {project}", noun(count)))?;
     }
-    for batch in ids.chunks(BATCH_MAX).filter(|_| !args.dry_run) {
-        let mut tasks = batch.to_vec();
-        while !tasks.is_empty() {
-            let done = session.call(BulkDeleteTasksRequest { tasks, ..Default::default() }).await;
-            let done = done.with_context(|| format!("deleted {deleted} of {matched} {noun}"))?;
-            // A missing task was deleted with another try of its job.
-            deleted += done.deleted + done.missing;
-            kept.extend(done.kept);
-            tasks = done.remaining;
+    let (mut seen, mut kept) = (BTreeSet::from_iter(ids.clone()), Vec::new());
+    let deadline = Instant::now() + STOP_WAIT_MAX;
+    while !args.dry_run {
+        kept = delete_all(&mut session, &ids, cancel).await?;
+        if kept.is_empty() || !cancel || Instant::now() >= deadline {
+            break;
         }
+        // A task that is being stopped may have started others meanwhile.
+        tokio::time::sleep(STOP_POLL_PERIOD).await;
+        ids = in_order(all_matches(&mut session, request.clone()).await?, cancel);
+        seen.extend(ids.iter().cloned());
     }
+    // A missing task was deleted with another try of its job.
+    let (matched, noun) = (seen.len(), noun(seen.len()));
+    let deleted = if args.dry_run { 0 } else { matched - kept.len() };
     match (json, args.dry_run) {
         (true, _) => print(serde_json::json!({"matched": matched, "deleted": deleted})),
         (_, true) => print(format!("would delete {matched} {noun}")),
@@ -110,11 +130,63 @@ pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Re
     for one in kept.iter().take(REASONS_MAX) {
         eprintln!("{}", escaped(&format!("kept {}: {}", one.task, one.reason)));
     }
+    let hint = if cancel { "" } else { ", or give --cancel" };
     match kept.len() {
         0 => Ok(()),
         count => Err(ended(
             Exit::Failure,
-            format!("{count} could not be deleted yet; run the command again when they have ended"),
+            format!(
+                "{count} could not be deleted yet; run the command again when they have ended{hint}"
+            ),
         )),
+    }
+}
+
+/// With `cancel`, unfinished jobs come first and oldest first, so that a parent is cancelled before
+/// its children can fail it.
+fn in_order(Matches { mut ids, unfinished, .. }: Matches, cancel: bool) -> Vec<String> {
+    if cancel {
+        let first = Vec::from_iter(unfinished.into_iter().map(|(_, id)| id));
+        let moved = BTreeSet::from_iter(&first);
+        ids.retain(|id| !moved.contains(id));
+        ids.splice(0..0, first);
+    }
+    ids
+}
+
+/// Returns the tasks that cannot be deleted yet.
+async fn delete_all(
+    session: &mut Session,
+    ids: &[String],
+    cancel: bool,
+) -> anyhow::Result<Vec<KeptTask>> {
+    let (mut deleted, mut kept) = (0, Vec::new());
+    for batch in ids.chunks(BATCH_MAX) {
+        let mut tasks = batch.to_vec();
+        while !tasks.is_empty() {
+            let request = BulkDeleteTasksRequest { tasks, cancel, ..Default::default() };
+            let done = session.call(request).await;
+            let done = done.with_context(|| format!("deleted {deleted} of {} tasks", ids.len()))?;
+            deleted += done.deleted + done.missing;
+            kept.extend(done.kept);
+            tasks = done.remaining;
+        }
+    }
+    Ok(kept)
+}
+
+/// Cancels the latest try of a job, and deletes the job when that has stopped. Returns false if it
+/// has deleted nothing, so that a plain deletion reports the reason.
+async fn cancel_and_delete(session: &mut Session, task: &str) -> anyhow::Result<bool> {
+    let deadline = Instant::now() + STOP_WAIT_MAX;
+    loop {
+        let last = last_try(session, task.to_owned()).await?;
+        let tasks = vec![last.map_or(task.to_owned(), |last| last.id)];
+        let request = BulkDeleteTasksRequest { tasks, cancel: true, ..Default::default() };
+        let done = session.call(request).await?;
+        if done.kept.is_empty() || Instant::now() >= deadline {
+            return Ok(done.deleted > 0);
+        }
+        tokio::time::sleep(STOP_POLL_PERIOD).await;
     }
 }
