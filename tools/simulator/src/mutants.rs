@@ -158,6 +158,7 @@ fn hint(mutant: Mutant) -> Hint {
         | M::OnlyMemoryCounted
         | M::BatchResultsShifted
         | M::LostTaskSharesAgain
+        | M::SuspendedJobNotSuperseded
         | M::StepForgotten
         | M::StreamItemRepeated
         | M::WaitEndsTwice

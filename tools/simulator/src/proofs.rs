@@ -108,7 +108,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 63] = [
+pub const OF_FLOW: [&str; 70] = [
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",
@@ -172,6 +172,13 @@ pub const OF_FLOW: [&str; 63] = [
     "waits ended before the suspension",
     "waits ended by children",
     "waits timed out",
+    "lower numbers ignored",
+    "running jobs superseded",
+    "suspended jobs superseded",
+    "descendants superseded",
+    "unfit jobs run again",
+    "hooks of cancelled jobs",
+    "hooks of failed jobs",
 ];
 
 /// What a thousand runs show of egress.

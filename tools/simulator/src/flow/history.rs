@@ -136,7 +136,7 @@ impl History {
         for Applied { log_time, request, answer, .. } in log {
             let is_own = request.project == own;
             let events = match (&request.command, answer) {
-                (Command::Work(WorkCommand::Step(command)), _) => {
+                (Command::Work(WorkCommand::Step(command)), _) if is_own => {
                     let response = match answer.clone() {
                         Ok(Outcome::Work(WorkOutcome::Step { step, .. })) => Ok(*step),
                         Ok(other) => unreachable!("{command:?} has the outcome {other:?}"),

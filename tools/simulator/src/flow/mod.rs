@@ -25,6 +25,7 @@ mod runners;
 pub mod shared;
 pub mod steps;
 pub mod streams;
+mod superseding;
 pub mod workers;
 
 use std::sync::Arc;
@@ -171,6 +172,7 @@ impl Client {
         let restrictions = join(self.fork().restrict(until), self.fork().use_policies(until));
         let references = join(self.fork().use_references(until), self.fork().use_steps(until));
         let references = join(references, self.fork().use_streams(until));
+        let references = join(references, self.fork().supersede_jobs(until));
         let finished = async {
             join5(clients, deploys, restrictions, functions, references).await;
             while self.read(true, is_idle).await != Some(true) {
@@ -271,6 +273,7 @@ pub(crate) fn findings(
         journals::check(&history, &mut findings);
         streams::check(log, &history, readings, &mut findings);
         restriction::check(log, &mut findings);
+        superseding::check(log, rows, &mut findings)?;
         policies::check(log, rows, group, &mut findings)?;
         let ran = revisions::ran(&history, rows)?;
         revisions::check(&revisions::steps(log, &history), &ran, &mut findings);
@@ -299,7 +302,8 @@ fn leftovers(rows: MemoryKv, group: usize) -> Result<Vec<String>, Fault> {
         for (table, key, _) in rows.dump() {
             // The prefixes are those of `crates/engine/src/tables/mod.rs`.
             let is_left = match (table, &key[..]) {
-                (Table::Row, [b'K' | b'R' | b'=', ..]) | (Table::Index, [b'B' | b'N', ..]) => true,
+                (Table::Row, [b'K' | b'R' | b'=', ..])
+                | (Table::Index, [b'B' | b'N' | b'~', ..]) => true,
                 (Table::Row, [b'O', b'u', ..]) => false,
                 (Table::Row, [b'O' | b'%' | b'+' | b'*', ..])
                 | (Table::Index, [b'g' | b'%' | b'*', ..]) => has_expired,

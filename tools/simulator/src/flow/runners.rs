@@ -117,6 +117,9 @@ impl Client {
         if payload["batched"] == true {
             return self.call_batch(runner, held).await;
         }
+        if let Some(job) = super::superseding::job_of(&payload) {
+            return self.attempt_for_document(runner, held, job).await;
+        }
         if let Some(command) = spawned(&payload) {
             let command = Command::Work(WorkCommand::TaskGroup(Box::new(command)));
             self.send(command, Some(AttemptId { task, number: attempt })).await;

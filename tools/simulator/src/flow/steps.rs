@@ -76,7 +76,14 @@ impl Client {
         let first = self.run_to_end(WorkCommand::SubmitTasks { tasks }, &steps).await;
         if let Some((task, End::Error | End::Cancelled)) = first {
             let (delay, fresh) = (Millis::ZERO, self.rng.chance(400_000));
-            let retry = WorkCommand::RetryTask { task, delay, pool: None, keeps_due: false, fresh, payload: None };
+            let retry = WorkCommand::RetryTask {
+                task,
+                delay,
+                pool: None,
+                keeps_due: false,
+                fresh,
+                payload: None,
+            };
             self.run_to_end(retry, &steps).await;
         }
     }

@@ -46,7 +46,15 @@ impl Client {
         let failed = found.iter().find(|task| has_failed(task) && task.again.is_none());
         if let Some(task) = failed.map(|task| task.id).filter(|_| self.rng.chance(200_000)) {
             let (delay, pool, keeps_due, fresh) = (Millis::ZERO, None, false, false);
-            self.work_there(WorkCommand::RetryTask { task, delay, pool, keeps_due, fresh, payload: None }).await;
+            self.work_there(WorkCommand::RetryTask {
+                task,
+                delay,
+                pool,
+                keeps_due,
+                fresh,
+                payload: None,
+            })
+            .await;
         }
     }
 }
