@@ -13,19 +13,22 @@ KEY = "<img src=x> a/b?c#d"
 class SharedLimits(WorkTest):
     def test_a_function_joins_a_limit_whose_keys_have_settings(self) -> None:
         self.api("PATCH", "limits/stripe", {"rate": "100/s"})
+        self.api("PATCH", "limits/tokens", {"rate": "2000000/m"})
         self.put_code("charge", "true")
         page = self.open("code/charge/limits", role="member")
         self.button("Edit limits").click()
-        self.field("Shared limit").fill("unknown")
+        self.field("Shared limits").fill("unknown")
         self.field("Unfinished tasks").fill("50")
         self.field("Keep failures for").fill("30d")
         self.confirm("Save")
         self.expect_error("unknown")
         self.check_page()
-        self.field("Shared limit").fill("stripe")
+        self.field("Shared limits").fill("stripe, tokens")
         self.confirm("Save")
+        expect(self.link("tokens")).to_be_visible()
         self.link("stripe").click()
-        limits = {"limit": "stripe", "unfinished_max": 50, "keep_failures_ms": 30 * 86_400_000}
+        month = 30 * 86_400_000
+        limits = {"limit": "stripe,tokens", "unfinished_max": 50, "keep_failures_ms": month}
         self.assertEqual(self.api("GET", "codes/charge")["limits"], limits)
 
         self.button("Set a key").click()
@@ -42,7 +45,7 @@ class SharedLimits(WorkTest):
         expect(self.button("Resume")).to_be_visible()
         self.check_page()
         self.link("Shared limits").click()
-        expect(self.rows("Shared limits")).to_have_text(["stripePaused100/s100 of 7"])
+        expect(self.rows("Shared limits").first).to_have_text("stripePaused100/s100 of 7")
         self.check_page()
         self.link("stripe").click()
         self.button("Resume").click()
@@ -51,7 +54,7 @@ class SharedLimits(WorkTest):
         [task] = self.submit("charge", key=KEY)
         self.link("charge").click()
         self.link("Limits and keys").click()
-        expect(self.rows("Busiest keys")).to_contain_text(["Paused under stripe"])
+        expect(self.rows("Busiest keys")).to_contain_text(["Paused under stripe or tokens"])
         self.check_page()
         self.button("Resume key").click()
         self.assertEqual(self.ended(task)["state"], "complete")
@@ -59,7 +62,7 @@ class SharedLimits(WorkTest):
         self.assertEqual(keys, [{"key": KEY, "concurrency": 20}])
 
         self.button("Edit limits").click()
-        for label in ("Shared limit", "Unfinished tasks", "Keep failures for"):
+        for label in ("Shared limits", "Unfinished tasks", "Keep failures for"):
             self.field(label).fill("")
         self.confirm("Save")
         self.expect_no_dialog()

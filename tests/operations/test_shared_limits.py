@@ -82,6 +82,32 @@ class SharedLimits(LimitTest):
         self.assertEqual(self.get("limits/stripe/key-settings")["keys"], [])
 
 
+class Costs(LimitTest):
+    def test_a_cost_uses_up_the_highest_of_two_limits(self) -> None:
+        limits = '[limits.requests]\nrate = "100/s"\n[limits.tokens]\nrate = "2000000/m"\n'
+        manifest = f'name = "shop"\n{limits}{CHARGE}limit = ["requests", "tokens"]\n'
+        (self.work / "bessemer.app.toml").write_text(manifest)
+        self.do("deploy")
+        self.assertEqual(self.get("codes/charge")["limits"], {"limit": "requests,tokens"})
+        self.assertNotRegex(self.do("deploy"), "(create|update) (limit|code)")
+
+        expensive, waiting = self.submit("charge", 2, cost=1_000_000_000)
+        self.assertEqual(self.ended(expensive)["state"], "complete")
+        self.assertIn("limit tokens has a rate limit of 2000000/m", self.do("task explain", waiting))
+        self.do("limit set other")
+        self.do("code limits charge --limit requests --limit other")
+        self.assertEqual(self.ended(waiting)["state"], "complete")
+
+    def test_a_scoped_token_needs_the_permission_for_every_limit(self) -> None:
+        self.put_code("charge", "true")
+        for name in "mine", "also-mine", "theirs":
+            self.do(f"limit set {name}")
+        allow = [f"--allow=deploy:{name}" for name in ("charge", "mine", "also-mine")]
+        token = json.loads(self.output("token", "create", "--json", *allow))["token"]
+        self.do("code limits charge --limit mine,theirs", token=token, status=FORBIDDEN)
+        self.do("code limits charge --limit mine,also-mine", token=token)
+
+
 class Turns(LimitTest):
     config = {"runner_slots": 4}
 

@@ -221,7 +221,7 @@ pub fn add_functions(
         let mut options = Node::from_json(&at, as_manifest(settings));
         keys::FUNCTION.check(&name, &mut options, problems);
         super::aliases::check_overrides((&name, &mut options), root, runtime.is_empty(), problems);
-        if let Some((limit, Value::Object(given))) = options.optional("limit").zip(declared) {
+        for (limit, given) in super::limits::declarations(&options, declared) {
             super::limits::add_declared(app, root, (&limit, &at), given, problems);
         }
         let mut node = layered(app, root, &[&options, overrides.get(&name), &granted]);
@@ -552,7 +552,7 @@ fn resource(
         keep_failures_ms: node.ms("keep_failures"),
         ..start_limits(&node, problems)
     });
-    references.extend(Reference::of(Kind::Limit, &node, "limit"));
+    references.extend(super::limits::references(&node));
     let code =
         v1::Code { settings: Some(settings), limits, package_checksum, ..Default::default() };
     Resource { node, spec: Spec::Code(Box::new(code)), references }

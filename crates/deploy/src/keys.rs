@@ -208,10 +208,10 @@ const SETTING_ROWS: &[Setting] = &[
         .api("limits.key_burst")
         .sdk("Default: the starts of a tenth of a second.")
         .console("Burst per key", "Automatic"),
-    Key("limit", LIMIT_NAME, "Shared limit that applies beside the function's own limits.")
+    Key("limit", Type::LimitNames, "Up to 4 shared limits that apply beside the function's own.")
         .api("limits.limit")
-        .sdk("Give a Limit, or the name of one. Default: none.")
-        .console("Shared limit", "None"),
+        .sdk("Give a Limit or its name, or a list of them. Default: none.")
+        .console("Shared limits", "None"),
     Key("max_unfinished", POSITIVE, "Unfinished tasks at which submits are refused.")
         .api("limits.unfinished_max")
         .sdk("Default: only the project's quota applies.")

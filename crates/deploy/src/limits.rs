@@ -6,7 +6,7 @@
 use bessemer_wire_core::v1;
 use serde_json::{Map, Value};
 
-use super::app::{App, Kind, Resource, Spec};
+use super::app::{App, Kind, Reference, Resource, Spec};
 use super::codes::{as_manifest, start_limits};
 use super::document::{Node, Problems};
 use super::keys;
@@ -16,6 +16,28 @@ pub fn add(app: &mut App, root: &Node, problems: &mut Problems) {
     for (name, node) in &root.get("limits").entries {
         app.resources.insert(Kind::Limit.named(name), resource(node.clone(), problems));
     }
+}
+
+/// The names in a function's `limit`.
+fn names(function: &Node) -> Vec<String> {
+    function.text("limit").split_terminator(',').map(String::from).collect()
+}
+
+pub fn references(function: &Node) -> Vec<Reference> {
+    let at = function.place("limit");
+    let of = |name| Reference { at: at.into(), to: Kind::Limit.named(name), may_loop: false };
+    names(function).into_iter().map(of).collect()
+}
+
+/// Pairs a function's limits with the `shared_limit` of its description, which is one declaration
+/// or a list of them. The list has null for a limit that the function only names.
+pub fn declarations(function: &Node, given: Option<Value>) -> Vec<(String, Map<String, Value>)> {
+    let given = match given {
+        Some(Value::Array(all)) => all,
+        one => Vec::from_iter(one),
+    };
+    let pairs = names(function).into_iter().zip(given);
+    pairs.filter_map(|(name, given)| Some((name, given.as_object()?.clone()))).collect()
 }
 
 /// Adds the limit that a function declares in its source. The manifest overrides its settings.

@@ -4,6 +4,8 @@
 
 use bessemer_model::Millis;
 use bessemer_model::limits::TASK_CPUS_MAX;
+use bessemer_model::work::policy::check_limit_names;
+use bessemer_model::work::shared_limit::check_name;
 use bessemer_model::work::{Cpus, Rate};
 use bessemer_wire_core::cores;
 pub use bessemer_wire_core::diff::duration;
@@ -34,6 +36,8 @@ pub enum Type {
     Parsed(fn(&str) -> Result<(), String>),
     /// Text such as `100/s`.
     Rate,
+    /// The name of a shared limit, or a list of them. Becomes text with commas, as in the API.
+    LimitNames,
     OneOf(&'static [&'static str]),
     /// Text, a whole number or a boolean. Becomes text.
     Scalar,
@@ -116,6 +120,15 @@ impl Type {
             ),
             Type::Parsed(parse) => parse(text()?).map(|()| value.clone()),
             Type::Rate => text()?.parse::<Rate>().map(|_| value.clone()),
+            Type::LimitNames if value.is_array() => {
+                let names = Type::List(&Type::Parsed(check_name)).convert(value)?;
+                let names = names.as_array().into_iter().flatten().filter_map(Value::as_str);
+                match Vec::from_iter(names).join(",") {
+                    joined if joined.is_empty() => Ok(Value::Null),
+                    joined => self.convert(&joined.into()),
+                }
+            }
+            Type::LimitNames => Type::Parsed(check_limit_names).convert(value),
             Type::OneOf(words) => keep_if(
                 text().is_ok_and(|word| words.contains(&word)),
                 format!("expected one of {}, not {value}", words.join(", ")),
@@ -148,6 +161,7 @@ impl Type {
             Type::Text(max) => json!({"type": "string", "maxLength": max}),
             Type::Name(max) => json!({"type": "string", "minLength": 1, "maxLength": max}),
             Type::Parsed(_) | Type::Rate => json!({"type": "string"}),
+            Type::LimitNames => json!({"type": ["string", "array"], "items": {"type": "string"}}),
             Type::OneOf(words) => json!({"enum": words}),
             Type::Scalar => json!({"type": ["string", "integer", "boolean"]}),
             Type::Payload(_) => json!({}),

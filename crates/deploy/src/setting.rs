@@ -63,7 +63,7 @@ fn kind_name(kind: Type) -> &'static str {
         Type::Count(..) => "count",
         Type::Cores => "number",
         Type::Duration(..) => "duration",
-        Type::Text(_) | Type::Name(_) | Type::Parsed(_) => "text",
+        Type::Text(_) | Type::Name(_) | Type::Parsed(_) | Type::LimitNames => "text",
         Type::Rate => "rate",
         Type::OneOf(_) => "choice",
         Type::List(_) => "list",

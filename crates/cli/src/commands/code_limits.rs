@@ -37,9 +37,10 @@ pub struct StartFlags {
 pub struct LimitFlags {
     #[command(flatten)]
     starts: StartFlags,
-    /// Shared limit that applies beside these, or `none`. Default: unchanged.
+    /// Shared limit that applies beside these, or `none`. Repeat it for up to 4 limits, which
+    /// replace the present ones. Default: unchanged.
     #[arg(long, value_name = "NAME")]
-    limit: Option<String>,
+    limit: Vec<String>,
     /// Refuse submits while it has this many unfinished tasks, or `none`. Default: unchanged.
     #[arg(long, value_name = "N", value_parser = concurrency)]
     max_unfinished: Option<u32>,
@@ -115,7 +116,7 @@ impl LimitFlags {
     /// `None` if nothing is to change.
     pub fn changes(&self, concurrency_max: Option<u32>) -> Option<CodeLimits> {
         let limits = CodeLimits {
-            limit: self.limit.clone(),
+            limit: (!self.limit.is_empty()).then(|| self.limit.join(",")),
             unfinished_max: self.max_unfinished,
             keep_successes_ms: self.keep_successes,
             keep_failures_ms: self.keep_failures,

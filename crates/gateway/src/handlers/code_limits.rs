@@ -34,13 +34,18 @@ pub(super) fn policy(given: Option<&CodeLimits>) -> Result<PolicyPatch, Rejectio
     let age = |ms: u64| (ms > 0).then_some(Millis(ms));
     let patch = PolicyPatch {
         shortens_ended: false,
-        limit: given.limit.as_deref().map(|name| (name != "none").then(|| name.into())),
+        limit: given.limit.as_deref().map(limit_names),
         unfinished_max: given.unfinished_max.map(|count| (count > 0).then_some(count.into())),
         keep_successes: given.keep_successes_ms.map(age),
         keep_failures: given.keep_failures_ms.map(age),
     };
     patch.check().map_err(Rejection::setting)?;
     Ok(patch)
+}
+
+/// Drops the spaces around each name.
+fn limit_names(text: &str) -> Option<Box<str>> {
+    (text != "none").then(|| Vec::from_iter(text.split(',').map(str::trim)).join(",").into())
 }
 
 /// `prefix` begins the names of both fields.

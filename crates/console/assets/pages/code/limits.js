@@ -48,6 +48,9 @@ const PAUSES = { paused: "Paused", backoff: "Paused by a task" };
 /** @param {Props["code"]} code @returns {Limits} */
 const limitsOf = ({ concurrency_max, limits }) => ({ concurrency_max, ...limits });
 
+/** The names in a value of `limit`. @param {string | undefined} limit */
+const namesOf = (limit) => (limit ? limit.split(",") : []);
+
 /** A patch with only what changed. @param {Limits} before @param {Record<string, any>} values */
 function limitChanges(before, values) {
   /** @type {Limits} */
@@ -108,7 +111,7 @@ export function LimitsDialog({ url, name, before, withPolicy, onClose }) {
       h(
         "div",
         { key: "bounds", className: "field-row" },
-        field("limit", "Its name. It applies beside these"),
+        field("limit", "Up to 4 names, separated by commas"),
         field("unfinished_max", "Further submits are refused"),
       ),
       h(
@@ -127,16 +130,18 @@ function BusiestKeys({ project, code: { name: code, limits } }) {
   function limitedBy({ key, limited_by: cause, is_shared, is_inherited }) {
     if (!cause) return is_inherited ? "No limit: the key is inherited" : null;
     if (cause === "batch_wait") return h(Badge, null, "Its batch is filling");
-    const name = (is_shared && limits?.limit) || code;
+    // A task pauses its key under all of its shared limits, so the button resumes it under all.
+    const names = is_shared && limits?.limit ? namesOf(limits.limit) : [code];
     const label = PAUSES[cause] ?? LIMIT_INPUTS[cause]?.label ?? cause;
+    const of = is_shared ? "limits" : "codes";
     const onClick = () =>
-      pauseKey({ project, of: is_shared ? "limits" : "codes", name }, key, false);
+      Promise.all(names.map((name) => pauseKey({ project, of, name }, key, false)));
     return h(
       "div",
       { className: "row" },
-      h(Badge, { tone: "warn" }, is_shared ? `${label} under ${name}` : label),
+      h(Badge, { tone: "warn" }, is_shared ? `${label} under ${names.join(" or ")}` : label),
       PAUSES[cause] &&
-        can("member", "limit", name) &&
+        names.every((name) => can("member", "limit", name)) &&
         h(Button, { small: true, onClick }, "Resume key"),
     );
   }
@@ -185,7 +190,15 @@ export const startLimitItems = (limits) => [
 const policyItems = (project, { limit, unfinished_max, ...limits }) => [
   [
     LIMIT_INPUTS.limit.label,
-    limit ? h("a", { href: href(project, "project", ["limits", limit]) }, limit) : "None",
+    limit
+      ? h(
+          "div",
+          { className: "row" },
+          namesOf(limit).map((name) =>
+            h("a", { key: name, href: href(project, "project", ["limits", name]) }, name),
+          ),
+        )
+      : "None",
   ],
   [LIMIT_INPUTS.unfinished_max.label, atMost(unfinished_max, "The project's quota")],
   ...RETENTIONS.map((name) => [
