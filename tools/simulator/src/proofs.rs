@@ -108,7 +108,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 70] = [
+pub const OF_FLOW: [&str; 71] = [
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",
@@ -134,6 +134,7 @@ pub const OF_FLOW: [&str; 70] = [
     "deploys that lost their lock",
     "groups without a callback",
     "shared limits reached",
+    "debts of shared limits",
     "once values of deleted tasks",
     "failures kept longer than successes",
     "failed tries deleted with their success",

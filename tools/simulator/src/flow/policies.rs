@@ -3,6 +3,7 @@
 //!
 //! They have their own project, because the other checkers need every task to stay in the history.
 
+mod costs;
 mod jobs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +45,11 @@ fn project(groups: usize) -> ProjectId {
     all.find(|id| group_of(id, groups) == raft_group(groups)).expect("every group gets projects")
 }
 
+/// Whether the function is under `LIMIT`.
+fn is_limited(function: &CodeName) -> bool {
+    FUNCTIONS.contains(&function.as_str())
+}
+
 fn kept(rows: &dyn KvRead, project: &ProjectId) -> Result<Vec<read_work::TaskView>, Fault> {
     Ok(read_work::list_tasks(rows, project, &|_| true, &Page::first(usize::MAX), usize::MAX)?.0)
 }
@@ -53,8 +59,11 @@ impl Client {
     pub(super) async fn use_policies(mut self, until: Duration) {
         self.declare_policies().await;
         self.declare_jobs().await;
+        self.declare_costs().await;
         let mut submitted: Vec<(TaskId, NewTask)> = Vec::new();
+        let mut has_costs = false;
         while self.workload.sim.now() < until {
+            has_costs = has_costs || self.join_second_limit().await;
             let tasks = Vec::from_iter((0..3).map(|_| {
                 let (id, (key, _)) = (self.workload.uid().to_string(), self.rng.pick(&KEYS));
                 let mut task =
@@ -63,6 +72,7 @@ impl Client {
                 if *self.rng.pick(&[true, false, false, false]) {
                     task.options.inherited_key = std::mem::take(&mut task.options.key);
                 }
+                task.options.cost.amount = has_costs.then(|| costs::any(&mut self.rng));
                 // Few ids, so that they also move from task to task.
                 let early_id = EarlyId([self.rng.below(40) as u8; 11]);
                 task.options.early_id = Some(early_id).filter(|id| id.0[0] < 10);
@@ -76,6 +86,7 @@ impl Client {
                 self.work_there(WorkCommand::SubmitTasks { tasks: vec![again] }).await;
             }
             self.run_jobs().await;
+            self.compete_for_tokens(has_costs).await;
             self.sleep(1_200).await;
         }
         let own = project(self.workload.groups());
@@ -151,9 +162,7 @@ struct Replay<'a> {
 
 impl<'a> Replay<'a> {
     fn submit(&mut self, tasks: &'a [NewTask], ids: &[TaskId], findings: &mut Findings) {
-        for (task, id) in
-            tasks.iter().zip(ids).filter(|(task, _)| task.code.as_str() != jobs::FUNCTION)
-        {
+        for (task, id) in tasks.iter().zip(ids).filter(|(task, _)| is_limited(&task.code)) {
             let first = *self.once.entry(&task.options.once).or_insert(*id);
             findings.require(first == *id, || format!("{id} duplicates {first} in spite of once"));
             findings.count("once values of deleted tasks", self.deleted.contains(&first));
@@ -236,11 +245,12 @@ pub(super) fn check(
             _ => replay.apply(command, outcome, findings),
         }
     }
+    costs::check(log, findings);
     let (Some(own), rows) = (own, MemoryKv::load(rows.dump())) else { return Ok(()) };
     jobs::check(&rows, (group, own), findings)?;
     let kept = |rows: &MemoryKv, own| {
         let mut all = kept(rows, own)?;
-        all.retain(|task| task.code_name.as_str() != jobs::FUNCTION);
+        all.retain(|task| is_limited(&task.code_name));
         Ok::<_, Fault>(all)
     };
     // A task that asked for a retry is kept as long as that retry, which `jobs::check` covers.
