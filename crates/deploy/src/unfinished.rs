@@ -87,16 +87,13 @@ impl Unfinished {
         Ok(warnings)
     }
 
-    /// Ids of tasks by function, for those functions whose tasks would run this release.
+    /// Ids of tasks that would run this release, by function.
     async fn sample(
         &self,
         session: &mut Session,
         app: &App,
     ) -> anyhow::Result<Vec<(&v1::Code, Vec<String>)>> {
-        let is_pinned = |it: &v1::CodeSettings| it.revision_policy() == RevisionPolicy::Pinned;
-        let wanted = self.0.iter().filter(|code| {
-            app.signature(&code.name).is_some() && !code.settings.as_ref().is_some_and(is_pinned)
-        });
+        let wanted = self.0.iter().filter(|code| app.signature(&code.name).is_some());
         let mut found =
             BTreeMap::from_iter(wanted.map(|code| (code.name.as_str(), (code, Vec::new()))));
         let total: u64 = self.0.iter().map(|code| code.waiting).sum();
@@ -120,7 +117,8 @@ impl Unfinished {
                 let page = session.call(request).await?;
                 (next, left) = (page.next, left.saturating_sub(page.tasks.len() as u64));
                 for task in page.tasks.into_iter().filter(has_only_its_payload) {
-                    if let Some((_, ids)) = found.get_mut(task.code.as_str())
+                    if let Some((code, ids)) = found.get_mut(task.code.as_str())
+                        && runs_newest_revision(code, &task)
                         && !ids.contains(&task.id)
                     {
                         ids.push(task.id);
@@ -130,6 +128,12 @@ impl Unfinished {
         }
         Ok(found.into_values().collect())
     }
+}
+
+/// A task stays on a pinned revision only until its first wait.
+fn runs_newest_revision(code: &v1::Code, task: &v1::Task) -> bool {
+    let is_pinned = |it: &v1::CodeSettings| it.revision_policy() == RevisionPolicy::Pinned;
+    task.wait.is_some() || !code.settings.as_ref().is_some_and(is_pinned)
 }
 
 /// A group's callback also gets the results, and a queue's message is passed as one argument.
