@@ -51,3 +51,32 @@ class Steps(WorkTest):
         fresh = self.opened("tasks", task)
         self.until(lambda: "wait" in self.api("GET", f"tasks/{fresh}"))
         self.api("POST", f"tasks/{fresh}/cancel", {})
+
+    def test_an_edited_retry_keeps_the_steps_unless_told_otherwise(self) -> None:
+        self.put_code("order", f"python3 -c {shlex.quote(ORDER)}")
+        (task,) = self.submit("order", payload="first")
+        self.until(lambda: "wait" in self.api("GET", f"tasks/{task}"))
+        self.api("POST", f"tasks/{task}/signals", {"name": "approved", "value": "true"})
+        self.ended(task)
+        self.open(f"tasks/{task}", role="member")
+        expect(self.rows("Durable steps")).to_have_count(2)
+
+        self.button("Edit and retry").click()
+        expect(self.field("Keep the saved steps")).to_be_checked()
+        self.field("Payload").fill("second")
+        self.field("Label").fill("other")
+        self.confirm("Run task")
+        self.expect_error("only the payload, the pool and the delay can change")
+        self.field("Label").fill("")
+        self.confirm("Run task")
+        kept = self.ended(self.opened("tasks", task))
+        self.assertEqual(
+            [kept[name] for name in ("state", "payload", "original")], ["complete", "second", task]
+        )
+
+        self.button("Edit and retry").click()
+        self.field("Keep the saved steps").uncheck()
+        self.confirm("Run task")
+        fresh = self.opened("tasks", kept["id"])
+        self.until(lambda: "wait" in self.api("GET", f"tasks/{fresh}"))
+        self.api("POST", f"tasks/{fresh}/cancel", {})

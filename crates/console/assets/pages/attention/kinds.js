@@ -18,6 +18,11 @@ const KINDS = {
   task_group_failed: ["bad", "Task group failed", (name) => ["tasks", ["groups", name]]],
   code_missing: ["bad", "Function missing", () => ["code", []]],
   no_worker: ["bad", "No worker", () => ["workers", []]],
+  arguments_unfit: [
+    "bad",
+    "Arguments do not fit",
+    (code) => ["tasks", [], { code, state: "delayed" }],
+  ],
   worker_lost: ["warn", "Lost worker holds tasks", () => ["workers", []]],
   outbox_refused: ["bad", "Outbox jobs refused"],
   outbox_waiting: ["warn", "Outbox jobs waiting"],

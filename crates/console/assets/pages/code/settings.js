@@ -11,7 +11,7 @@ import {
   Text,
   Time,
 } from "../../kit.js";
-import { DestinationLink, formatMib } from "../tasks/common.js";
+import { CodeLink, DestinationLink, formatMib } from "../tasks/common.js";
 import { SETTING_INPUTS } from "./inputs.js";
 
 /**
@@ -56,7 +56,9 @@ const WORDED = [
   ["writable_root", "writable root"],
   ["on_success", "on success"],
   ["on_failure", "on failure"],
+  ["on_cancel", "on cancel"],
   ["on_abort", "on abort"],
+  ["aliases", "aliases"],
   ["at_most_once", "at most once"],
 ];
 
@@ -103,12 +105,14 @@ export function SettingsView({ project, code }) {
   const variables = Object.entries(code.env ?? {});
   const secrets = code.secrets ?? [];
   const secret = h("a", { href: href(project, "project", ["secrets"]) }, "Secret");
+  const aliases = (code.aliases ?? []).map((name) => h(CodeLink, { key: name, project, name }));
   const program = h(KeyValues, {
     items: [
       ["Command", mono(code.command)],
       ["File to run", mono(code.file_name)],
       ["Handler", mono(code.handler)],
       code.on_workers && ["Runs on", h("a", { href: href(project, "workers") }, "Workers")],
+      aliases.length > 0 && ["Other names", h("span", { className: "row" }, aliases)],
       ["Runtime", code.runtime],
       ["Stack", code.stack],
       ["Image", mono(code.image)],
@@ -139,6 +143,7 @@ export function SettingsView({ project, code }) {
       ...PLAIN.map(({ name, label, type }) => [label, plainValue(type, code[name])]),
       ["On success", code.on_success && h(DestinationLink, { project, to: code.on_success })],
       ["On failure", code.on_failure && h(DestinationLink, { project, to: code.on_failure })],
+      code.on_cancel && ["On cancel", h(DestinationLink, { project, to: code.on_cancel })],
       code.on_abort && ["On abort", h(DestinationLink, { project, to: { code: code.on_abort } })],
       code.at_most_once && ["Lost tasks", "Fail, and do not run again"],
     ],

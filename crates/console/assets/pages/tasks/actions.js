@@ -16,13 +16,16 @@ import {
   useSession,
 } from "../../kit.js";
 import { managesAndStarts } from "./common.js";
-import { OptionFields, PayloadFields, taskChanges } from "./fields.js";
+import { OptionFields, PayloadFields, payloadChange, taskChanges } from "./fields.js";
 import { taskTitle } from "./names.js";
 
 /**
  * @typedef {import("./common.js").TaskSettings} TaskSettings
  * @typedef {{project: string, task: import("./common.js").Task, onClose: () => void}} Props
  */
+
+/** What a retry can change. Any other change needs a new job, which has no saved steps. */
+const RETRY_CHANGES = ["payload", "payload_base64", "pool", "delay_ms"];
 
 /** Submits a task and opens its page. @param {string} project @param {TaskSettings & {code: string}} task @param {string} key */
 async function submit(project, task, key) {
@@ -36,11 +39,12 @@ async function submit(project, task, key) {
   navigate(href(project, "tasks", ids));
 }
 
-/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {{delay_ms?: number, pool?: string, keep_due?: boolean, fresh?: boolean}} options */
+/** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {{keep_due?: boolean, fresh?: boolean} & TaskSettings} options */
 async function retry(project, id, key, options) {
   const created = await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, options, { key });
   if (created.existed)
     toast("No task was created: this one has the same unique value or steps", "warn");
+  else if (created.id === id) toast("The task has the new payload");
   navigate(href(project, "tasks", [created.id]));
 }
 
@@ -102,11 +106,19 @@ export function RetryDialog({ project, task, hasSteps, onClose }) {
 /** @param {Props & {hasSteps: boolean}} props */
 export function EditDialog({ project, task, hasSteps, onClose }) {
   const mayRetry = managesAndStarts(useSession(), task.code);
+  const mayKeepSteps = hasSteps && mayRetry;
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit(values, key) {
     const changes = await taskChanges(task, values);
-    if (mayRetry && Object.keys(changes).every((name) => name === "delay_ms")) {
-      return retry(project, task.id, key, changes);
+    const allowed = mayKeepSteps ? RETRY_CHANGES : ["delay_ms"];
+    if (mayRetry && Object.keys(changes).every((name) => allowed.includes(name))) {
+      const fresh = (mayKeepSteps && !values.keep_steps) || undefined;
+      return retry(project, task.id, key, { ...changes, fresh });
+    }
+    if (values.keep_steps) {
+      throw new Error(
+        "With the saved steps, only the payload, the pool and the delay can change. Undo the other changes, or do not keep the steps.",
+      );
     }
     const { code, payload, payload_base64, priority, timeout_ms, label, unique } = task;
     // Naming a pool takes a permission that using the code package's default does not.
@@ -116,23 +128,56 @@ export function EditDialog({ project, task, hasSteps, onClose }) {
     const settings = { code, priority, timeout_ms, pool, label, [keyField]: task.key, unique };
     const replaced = "payload" in changes || "payload_base64" in changes;
     const kept = replaced ? {} : { payload, payload_base64 };
-    return submit(project, { ...settings, reference: task.reference, ...kept, ...changes }, key);
+    const { reference, cost, limit_costs } = task;
+    return submit(project, { ...settings, reference, cost, limit_costs, ...kept, ...changes }, key);
   }
   return h(
     FormDialog,
     {
       title: `Edit and retry ${taskTitle(task)}`,
-      description:
-        "With any change but the delay, the new task is not linked to this one, and gets no webhook headers.",
+      description: `With any change but ${mayKeepSteps ? "the payload, the pool or " : ""}the delay, the new task is not linked to this one, and gets no webhook headers.`,
       submit: "Run task",
       wide: true,
       onClose,
       onSubmit,
     },
-    task.group && h(Notice, { tone: "warn" }, "An edited task does not belong to the group."),
-    hasSteps && h(Notice, { tone: "warn" }, "An edited task runs all steps again."),
+    task.group &&
+      !mayKeepSteps &&
+      h(Notice, { tone: "warn" }, "An edited task does not belong to the group."),
+    hasSteps && !mayRetry && h(Notice, { tone: "warn" }, "An edited task runs all steps again."),
     h(PayloadFields, { task, rows: 8 }),
+    mayKeepSteps &&
+      h(Field, {
+        name: "keep_steps",
+        type: "checkbox",
+        label: "Keep the saved steps",
+        defaultValue: true,
+        hint: "The job resumes after them, with the signals that it has received. Otherwise all steps run again.",
+      }),
     h(OptionFields, { task }),
+  );
+}
+
+/** Edits a job in place that waits because its arguments do not fit. @param {Props} props */
+export function UnfitDialog({ project, task, onClose }) {
+  /** @param {Record<string, any>} values @param {string} key */
+  async function onSubmit(values, key) {
+    const change = await payloadChange(task, values);
+    if (Object.keys(change).length === 0) throw new Error("Change the payload first.");
+    return retry(project, task.id, key, change);
+  }
+  return h(
+    FormDialog,
+    {
+      title: `Edit and retry ${taskTitle(task)}`,
+      description: "The job keeps its saved steps, and continues at once with the new payload.",
+      submit: "Run task",
+      wide: true,
+      onClose,
+      onSubmit,
+    },
+    h(Notice, { tone: "warn" }, h(Text, { value: task.message, max: 1024 })),
+    h(PayloadFields, { task, rows: 8 }),
   );
 }
 

@@ -32,6 +32,8 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {boolean} [is_key_inherited]
  * @property {string} [unique]
  * @property {string} [reference]
+ * @property {number} [cost]
+ * @property {Record<string, number>} [limit_costs]
  *
  * @typedef {{queue?: string, code?: string, pool?: string}} Destination
  * @typedef {{name: string, kind: string, deadline_ms: number}} Wait
@@ -94,6 +96,9 @@ import { groupTitle, isDerivedGroup, shortName, taskTitle } from "./names.js";
  * @property {string} [group]
  * @property {number} [group_index] Absent for the group's callback.
  * @property {string} [after]
+ * @property {number} [supersede]
+ * @property {boolean} [superseded] A newer job has cancelled it.
+ * @property {boolean} [unfit] It waits because its arguments do not fit its function.
  * @property {number} [delayed_until_ms]
  * @property {Wait} [wait] Of a suspended task, whose state is `delayed`.
  * @property {number} [due_at_ms] Of a task that was cancelled before it was due.

@@ -56,6 +56,8 @@ export function Properties({ project, task }) {
   /** @param {number} [ms] */
   const time = (ms) => ms && h(Time, { ms, absolute: true });
   const { schedule, handed_to: next, traceparent, tracestate } = task;
+  const named = Object.entries(task.limit_costs ?? {}).map(([limit, cost]) => `${limit}=${cost}`);
+  const costs = task.cost ? [task.cost, ...named] : named;
   const traceId = traceparent?.split("-")[1];
   return h(KeyValues, {
     items: [
@@ -74,6 +76,8 @@ export function Properties({ project, task }) {
         h(KeyLink, { project, code: task.code, value: task.key }),
       ],
       ["Unique", task.unique],
+      task.supersede !== undefined && ["Supersede number", String(task.supersede)],
+      ["Cost", costs.join(", ")],
       task.group && [
         task.group_index === undefined ? "Callback of" : "Group",
         h(GroupLink, { project, name: task.group }),

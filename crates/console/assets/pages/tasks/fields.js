@@ -89,7 +89,7 @@ export function OptionFields({ task }) {
 }
 
 /** @param {TaskSettings} task @param {Record<string, any>} values @returns {Promise<TaskSettings>} */
-async function payloadChange(task, { payload, payload_file: file }) {
+export async function payloadChange(task, { payload, payload_file: file }) {
   if (file) {
     if (file.size > PAYLOAD_BYTES_MAX) {
       throw new Error(`The file has ${formatBytes(file.size)}; a payload may have up to 1 MiB.`);

@@ -40,6 +40,7 @@ const LINKS = {
   retry: "Retry:",
   on_success: "On success:",
   on_failure: "On failure:",
+  on_cancel: "On cancel:",
   chain: "Next step:",
   callback: "Callback:",
   dead_letter: "Dead letter:",

@@ -20,7 +20,7 @@ import {
   useSession,
   useState,
 } from "../../kit.js";
-import { CancelDialog, DeleteDialog, EditDialog, RetryDialog } from "./actions.js";
+import { CancelDialog, DeleteDialog, EditDialog, RetryDialog, UnfitDialog } from "./actions.js";
 import {
   CallLink,
   ENDED,
@@ -54,6 +54,9 @@ function Actions({ project, task, hasSteps }) {
     openDialog((onClose) => h(dialog, { project, task, hasSteps, onClose }));
   if (!ENDED.includes(task.state)) {
     return [
+      task.unfit &&
+        managesAndStarts(session, task.code) &&
+        h(Button, { key: "edit", icon: "edit", onClick: open(UnfitDialog) }, "Edit and retry"),
       hasSteps &&
         can("member", "signal", task.code) &&
         h(Button, { key: "signal", icon: "send", onClick: open(SignalDialog) }, "Send signal"),
@@ -86,8 +89,10 @@ function Actions({ project, task, hasSteps }) {
 }
 
 /** Why the task waits or ended, or the progress that it reported. @param {Props} props */
-function Status({ task: { state, message, summary, percent, wait } }) {
+function Status({ task: { state, message, summary, percent, wait, unfit } }) {
   if (wait) return h(OpenWait, { wait });
+  // The explanation below has the message.
+  if (unfit) return null;
   const text = h(Text, { value: message, max: 1024 });
   if (state === "running" && percent > 0) {
     return h(
@@ -240,6 +245,8 @@ export function TaskPage({ project, id, tab = "log" }) {
       ],
       badges: shown && [
         h(StateBadge, { key: "state", state: shown.state, wait: shown.wait }),
+        shown.unfit && h(Badge, { key: "unfit", tone: "warn" }, "Arguments do not fit"),
+        shown.superseded && h(Badge, { key: "superseded" }, "Superseded"),
         failedChildren(shown) && h(Badge, { key: "children", tone: "warn" }, "Started work failed"),
       ],
       actions:
