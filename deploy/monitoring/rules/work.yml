@@ -227,6 +227,20 @@ groups:
             in cluster {{ $labels.cluster }}.
           runbook: docs/operate/runbooks.md#bessemernoworkers
 
+      # A job is not counted while a worker tries it again.
+      - alert: BessemerArgumentsUnfit
+        expr: max by (cluster, project, code) (max_over_time(bessemer_code_unfit_tasks[3m])) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Jobs of {{ $labels.code }} of project
+            {{ with printf "bessemer_project_info{cluster=%q,project=%q,project_name!=''}"
+            $labels.cluster $labels.project | query }}{{ first . | label "project_name" }}
+            {{- else }}{{ $labels.project }}{{ end }}
+            in cluster {{ $labels.cluster }} wait because their arguments do not fit.
+          runbook: docs/operate/runbooks.md#bessemerargumentsunfit
+
       - alert: BessemerPoolLate
         expr: max by (cluster, pool) (rate(bessemer_pool_late_tasks_total[10m])) > 0
         for: 15m

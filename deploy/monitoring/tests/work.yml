@@ -463,6 +463,24 @@ tests:
                 No worker takes the tasks of pool shared of project p in cluster a.
               runbook: docs/operate/runbooks.md#bessemernoworkers
 
+  - name: the arguments of one function's jobs fit no worker, and of another's only during a rollout
+    interval: 1m
+    input_series:
+      - series: bessemer_code_unfit_tasks{cluster="a", instance="n1", project="p", code="stuck"}
+        values: 1x7 0 1x20
+      - series: bessemer_code_unfit_tasks{cluster="a", instance="n1", project="p", code="rolling"}
+        values: 3x5 0x23
+    alert_rule_test:
+      - {alertname: BessemerArgumentsUnfit, eval_time: 10m, exp_alerts: []}
+      - alertname: BessemerArgumentsUnfit
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: a, project: p, code: stuck}
+            exp_annotations:
+              summary: >-
+                Jobs of stuck of project p in cluster a wait because their arguments do not fit.
+              runbook: docs/operate/runbooks.md#bessemerargumentsunfit
+
   - name: one task fails for good, and those of another function succeed after retries
     interval: 1m
     input_series:
