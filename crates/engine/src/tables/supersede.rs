@@ -21,8 +21,8 @@ pub(crate) struct Supersession {
     pub number: Option<u64>,
     /// `task/once.rs` keeps `number` under this try, which is the first one of the newest job.
     pub is_remembered: bool,
-    /// The family that it belongs to as a descendant. A job with `number` has none, unless `replace`
-    /// has overwritten it, which makes it forget its first try.
+    /// The family that it belongs to as a descendant. A try of the job itself has it only if it
+    /// was submitted with `retry_of`, or overwritten by `replace`.
     pub family: Option<TaskId>,
     pub revoked: Option<Revoked>,
 }

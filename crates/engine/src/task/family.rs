@@ -54,7 +54,7 @@ pub(crate) fn leave(state: &mut State, id: TaskId, row: &TaskRow) {
 }
 
 /// Whether a newer job has replaced the family's, as far as the history still shows.
-pub(super) fn is_superseded(state: &State, family: TaskId) -> Result<bool, Fault> {
+pub(crate) fn is_superseded(state: &State, family: TaskId) -> Result<bool, Fault> {
     let own = state.find_task(family)?.map(|row| row.flow.supersession);
     Ok(own.is_some_and(|own| own.number.is_some() && !own.is_remembered))
 }

@@ -11,6 +11,7 @@ use crate::fault::{Fault, Refusal};
 use crate::state::{OpenProject, State};
 use crate::stats::tasks as stats;
 use crate::step::journal;
+use crate::tables::supersede::Supersession;
 use crate::tables::task::{self, TaskRow};
 use crate::task::life::{self, Fresh};
 use crate::task::{cancel, family, history, unique};
@@ -58,7 +59,9 @@ pub(super) fn inherit(state: &State, id: TaskId, new: &mut Fresh) -> Result<Task
     (new.flow.after, new.flow.group) = (Some(id), parent.flow.group.clone());
     new.flow.handles_abort = parent.flow.handles_abort;
     new.flow.started_by = parent.flow.started_by;
-    new.flow.supersession = parent.flow.supersession.for_retry();
+    // It has no unique value yet, so only its family leads a newer job to it.
+    let family = family::passed_on(id, &parent);
+    new.flow.supersession = Supersession { family, ..parent.flow.supersession.for_retry() };
     if new.flow.cost.is_default() {
         new.flow.cost = parent.flow.cost.clone();
     }

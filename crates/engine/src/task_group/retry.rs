@@ -35,6 +35,7 @@ use crate::tables::task::{HandedTo, TaskRow};
 use crate::tables::task_group::{self as keys, GroupRow};
 use crate::tables::task_group_retry::{GroupRetry, LinkedGroup, RetryProgress};
 use crate::tables::{read, task};
+use crate::task::family;
 use crate::task::life::{Fresh, begin};
 use crate::task::retry::{link_again, next_try, until_due};
 use crate::task::submit::check_room;
@@ -70,7 +71,8 @@ pub(super) fn check(
             None => refuse("has been retried, and its retry was deleted"),
         };
     }
-    if source.revoked == Some(Revoked::Superseded) {
+    let is_outdated = source.family.map_or(Ok(false), |job| family::is_superseded(state, job))?;
+    if is_outdated || source.revoked == Some(Revoked::Superseded) {
         return refuse("was superseded with the job that had started it");
     }
     if source.idle_since.is_none() {
