@@ -40,6 +40,10 @@ pub fn settings(world: &World, words: &[&str]) -> CodeSettings {
             Some(("allow", list)) => settings.program.allow = permissions(list),
             Some(("then", to)) => settings.scheduling.on_success = Some(destination(to)),
             Some(("else", to)) => settings.scheduling.on_failure = Some(destination(to)),
+            Some(("cancelled", to)) => settings.scheduling.on_cancel = Some(destination(to)),
+            Some(("aliases", names)) => {
+                settings.scheduling.aliases = names.split(',').map(CodeName::new).collect()
+            }
             Some(("abort", name)) => settings.scheduling.on_abort = Some(CodeName::new(long(name))),
             None if *word == "at-most-once" => settings.scheduling.at_most_once = true,
             Some(("grace", time)) => settings.scheduling.disconnect_grace = Some(millis(time)),

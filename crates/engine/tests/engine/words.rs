@@ -109,6 +109,7 @@ pub fn parse(world: &mut World, line: &str) -> Said {
                 .or_else(|| state_words::look(world, words))
                 .or_else(|| crate::references::look(world, words))
                 .or_else(|| crate::steps::look(world, words))
+                .or_else(|| crate::job_changes::look(world, words))
                 .or_else(|| crate::streams::look(world, words))
                 .or_else(|| crate::group_words::look(world, words))
                 .or_else(|| stats_words::look(world, words))
@@ -205,6 +206,7 @@ fn command(world: &World, words: &[&str]) -> Command {
     if let Some(command) = crate::group_words::command(words)
         .or_else(|| crate::references::command(world, words))
         .or_else(|| crate::steps::command(world, words))
+        .or_else(|| crate::job_changes::command(world, words))
         .or_else(|| crate::streams::command(world, words))
     {
         return Command::Work(command);

@@ -33,9 +33,9 @@ use bessemer_engine::{
 };
 use bessemer_model::limits::PACKAGE_PART_BYTES;
 use bessemer_model::work::{
-    Assignment, Capabilities, CatchUp, CodeRef, End, Event, MessageSlot, MessageTask, NewSchedule,
-    NewTask, Overlap, Plan, PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share,
-    TaskLimits, TaskOptions, TaskState, Timetable, Took, Upload,
+    Assignment, Capabilities, CodeRef, End, Event, MessageSlot, MessageTask, NewTask, Plan,
+    PoolSettings, Priority, Ran, Report, Reserved, SealedLogin, Share, TaskLimits, TaskOptions,
+    TaskState, Took, Upload,
 };
 use bessemer_model::{
     CodeId, CodeName, Millis, PackageId, PoolName, ProjectId, QueueName, RunnerId, ScheduleId,
@@ -44,6 +44,7 @@ use bessemer_model::{
 use bessemer_seam::kv::Kv;
 
 use crate::result_words;
+use crate::schedule_words::{schedule, schedule_words};
 use crate::security_words::{ciphertext, ciphertext_words};
 use crate::setting_words::settings;
 use crate::words::{after_word, cut, long, many, millis, number};
@@ -162,7 +163,10 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         ["again", task, rest @ ..] => WorkCommand::RetryTask {
             keeps_due: rest.contains(&"keep-due"),
             fresh: rest.contains(&"fresh"),
-            payload: rest.iter().find_map(|word| word.strip_prefix("payload=")).map(|it| long(it).into()),
+            payload: rest
+                .iter()
+                .find_map(|word| word.strip_prefix("payload="))
+                .map(|it| long(it).into()),
             pool: rest.iter().find_map(|word| word.strip_prefix("pool=")).map(PoolName::new),
             task: TaskId(world.number_of(task)),
             delay: after_word(rest, "after").unwrap_or(Millis::ZERO),
@@ -266,6 +270,12 @@ pub fn priority(word: &str) -> Priority {
 }
 
 pub fn task(code: &str, word: &str) -> NewTask {
+    if let Some((word, amounts)) = word.split_once('$') {
+        return crate::costs::with_cost(task(code, word), amounts);
+    }
+    if let Some(task) = crate::job_changes::task(code, word) {
+        return task;
+    }
     if let Some((word, value)) = word.split_once('&') {
         return crate::unique::with_value(task(code, word), value);
     }
@@ -288,34 +298,6 @@ pub fn task(code: &str, word: &str) -> NewTask {
         label: "".into(),
         trace: extras.and_then(|word| crate::push_words::extras(word).trace),
         options: TaskOptions { expires: expires.map(millis), ..TaskOptions::default() },
-    }
-}
-
-fn schedule(code: &str, payload: &str, words: &[&str]) -> NewSchedule {
-    NewSchedule {
-        name: crate::applications::given(words, "name=").unwrap_or_default(),
-        requested_start: after_word(words, "requested"),
-        task: task(code, payload),
-        start: after_word(words, "from").unwrap_or(Millis::ZERO),
-        timetable: match words.iter().position(|word| *word == "cron") {
-            Some(at) => {
-                Timetable::Cron { expression: long(words[at + 1]).into(), time_zone: "UTC".into() }
-            }
-            None => after_word(words, "every").map_or(Timetable::Once, Timetable::Every),
-        },
-        end: after_word(words, "until"),
-        runs_max: after_word(words, "times").map(|times| times.0),
-        overlap: match words {
-            words if words.contains(&"skip") => Overlap::Skip,
-            words if words.contains(&"replace") => Overlap::Replace,
-            words if words.contains(&"queue") => Overlap::Queue,
-            _ => Overlap::Allow,
-        },
-        catch_up: match words {
-            words if words.contains(&"never") => CatchUp::Never,
-            words if words.contains(&"all") => CatchUp::All,
-            _ => CatchUp::One,
-        },
     }
 }
 
@@ -668,31 +650,6 @@ fn task_words(world: &mut World, task: &read_work::TaskView) -> String {
         text.extend(task.batch.map(|it| format!(", {} of {} failed", it.failed, it.messages)));
     }
     text
-}
-
-fn schedule_words(world: &mut World, schedule: &read_work::ScheduleView) -> String {
-    let mut text = format!("{} {} runs", world.name_of('s', schedule.id.0), schedule.runs);
-    if schedule.paused {
-        text += " paused";
-    }
-    if schedule.errors > 0 {
-        text += &format!(" {} errors", schedule.errors);
-    }
-    if schedule.skipped > 0 {
-        text += &format!(" {} skipped", schedule.skipped);
-    }
-    if schedule.queued > 0 {
-        text += &format!(" {} queued", schedule.queued);
-    }
-    if !schedule.message.is_empty() {
-        text += &format!(" ({})", schedule.message);
-    }
-    match schedule.next {
-        Some(next) => text + &format!(" next at {next}"),
-        None if schedule.cancelled => text + " cancelled",
-        None if schedule.over => text + " over",
-        None => text + " without a plan",
-    }
 }
 
 /// The number after `word`.

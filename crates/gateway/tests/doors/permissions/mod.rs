@@ -5,6 +5,7 @@ mod console;
 mod delegation;
 mod fixture;
 mod identities;
+mod job_changes;
 mod lists;
 mod matrix;
 mod revocation;
