@@ -133,7 +133,8 @@ def test_an_unreadable_item_fails_alone(tmp_path: pathlib.Path) -> None:
     assert kind == "response"
     assert [outcome.get("result") for outcome in outcomes] == [None, None, [4, 2], None, [3, 2]]
     errors = [outcome["error"] for outcome in outcomes if "error" in outcome]
-    assert {(it["errorType"], it["bessemerRetry"]) for it in errors} == {("InvalidArguments", False)}
+    hints = {(it["errorType"], it["bessemerRetry"], it["bessemerCause"]) for it in errors}
+    assert hints == {("InvalidArguments", False, "unfit")}
 
 
 def test_a_function_without_batch_refuses_a_batch(tmp_path: pathlib.Path) -> None:

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bessemer_client::latest::TaskState;
+use bessemer_client::latest::{self, TaskState};
 use bessemer_client::tasks::{
     BatchResult, BatchTask, Context, EventKind, Failure, Priority, Project, ResultError, Router,
-    StreamError, StreamOutput, Task, TaskHandle, log_layer, serve,
+    StreamError, StreamOutput, Task, TaskFailed, TaskHandle, log_layer, serve,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -58,6 +58,11 @@ const MEASURE: BatchTask<String, (usize, usize)> = Task::new("measure")
     .retry_delay(Duration::ZERO)
     .batch(4)
     .batch_wait(Duration::from_secs(3600));
+const INGEST: Task<(u64, String), u64> = Task::new("ingest")
+    .aliases(&["import"])
+    .limits(&["requests", "tokens"])
+    .allow(&["post:results"]);
+const HALVE: BatchTask<f64, f64> = Task::new("halve").batch(2).batch_wait(Duration::ZERO);
 const TUNED: Task<()> = Task::new("tuned")
     .retries(7)
     .retry_delay(Duration::from_millis(1500))
@@ -311,6 +316,35 @@ async fn serve_neighbors() -> Outcome {
     Ok(serve(router).await?)
 }
 
+/// The jobs of `tests/sdk_python/test_rust_long_jobs.py`. Each call of a hook writes a file.
+async fn serve_long_jobs() -> Outcome {
+    async fn ingest(cx: Context, (upload, how): (u64, String)) -> Result<u64, Failure> {
+        match how.as_str() {
+            "fail" => return Err(Failure::permanent("no text").with_kind("Unreadable")),
+            "wait" => cx.sleep("review", HOUR).await?,
+            "changed" if cx.attempt() == 1 => {
+                cx.step("pages", async { Ok("many".to_owned()) }).await?;
+                return Err(cx.back_off(Duration::ZERO).await);
+            }
+            "changed" => return cx.step("pages", async { Ok(0) }).await,
+            _ => {}
+        }
+        Ok(upload)
+    }
+    async fn note(_: Context, error: TaskFailed, job: (u64, String)) -> Result<(), Failure> {
+        let seen = json!([job.1, error.kind, error.superseded, error.to_string()]);
+        let partial = format!("partial-{}", job.0);
+        std::fs::write(&partial, seen.to_string())?;
+        Ok(std::fs::rename(partial, format!("hook-{}", job.0))?)
+    }
+    let router = Router::new()
+        .task(INGEST, ingest)
+        .on_failure_with(INGEST, |hook| hook.retries(5), note)
+        .on_cancel(INGEST, note)
+        .batch(HALVE, async |_, numbers| Ok(numbers.iter().map(|it| Ok(it / 2.0)).collect()));
+    Ok(serve(router).concurrency(4).await?)
+}
+
 async fn failure<R: for<'a> Deserialize<'a>>(handle: &TaskHandle<R>) -> (TaskState, String) {
     match handle.result().await {
         Err(ResultError::Failed(task)) => (task.state(), task.error.unwrap_or_default().kind),
@@ -398,8 +432,8 @@ async fn check_batches(project: &Project) -> Outcome {
     let handles = project.submit_all(calls).await?;
     assert_eq!((handles[0].result().await?, handles[3].result().await?), ((1, 4), (2, 4)));
     assert_eq!(failure(&handles[1]).await, (TaskState::Error, "Empty".into()));
-    let number = Task::<u8>::new("measure").submit(project, 7).await?;
-    let pair = Task::<(u8, u8)>::new("measure").submit(project, (1, 2)).await?;
+    let number = Task::<u8>::remote("measure").submit(project, 7).await?;
+    let pair = Task::<(u8, u8)>::remote("measure").submit(project, (1, 2)).await?;
     assert_eq!(MEASURE.submit(project, "ccc".into()).await?.result().await?, (3, 2));
     assert_eq!(handles[2].result().await?, (5, 2));
     for refused in [number, pair] {
@@ -408,10 +442,79 @@ async fn check_batches(project: &Project) -> Outcome {
     Ok(())
 }
 
+async fn reaches<R>(handle: &TaskHandle<R>, is_it: fn(&latest::Task) -> bool) -> Outcome {
+    loop {
+        let task = handle.status().await?;
+        if is_it(&task) {
+            return Ok(());
+        }
+        assert!(task.ended_at_ms.is_none(), "{task:?}");
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Upload 1 has the function's former name, and is superseded while it is suspended.
+async fn check_supersede(project: &Project) -> Outcome {
+    let former = Task::<(u64, String), u64>::new("import");
+    let older = former.call((1, "wait".into())).unique("report").supersede(1);
+    let older = older.submit(project).await?;
+    reaches(&older, |task| task.wait.is_some()).await?;
+    let upload = |id| INGEST.call((id, String::new())).unique("report").supersede(id);
+    let newest = upload(3).submit(project).await?;
+    assert!(older.result().await.is_err_and(|error| error.is_superseded()));
+    assert_eq!(newest.result().await?, 3);
+    let late = upload(2).submit(project).await?;
+    assert_eq!((late.id(), late.existed()), (newest.id(), true));
+    Ok(())
+}
+
+async fn check_costs(project: &Project) -> Outcome {
+    let call = || INGEST.call((0, String::new()));
+    let plain = call().cost(1800).submit(project).await?;
+    let named = call().limit_cost("tokens", 400).limit_cost("requests", 2).submit(project).await?;
+    assert_eq!((plain.result().await?, named.result().await?), (0, 0));
+    assert_eq!(plain.status().await?.cost, Some(1800));
+    let expected = BTreeMap::from([("requests".to_owned(), 2), ("tokens".to_owned(), 400)]);
+    assert_eq!(named.status().await?.limit_costs, expected);
+    let unknown = call().limit_cost("token", 1).submit(project).await.expect_err("a typo");
+    assert!(unknown.detail.contains(r#"no shared limit named "token""#), "{unknown}");
+    Ok(())
+}
+
+/// The definitions with other types stand for the submitters of another release.
+async fn check_unfit(project: &Project) -> Outcome {
+    let job = Task::<String, u64>::new("ingest").submit(project, "seven".into()).await?;
+    let item = Task::<String, f64>::new("halve").submit(project, "seven".into()).await?;
+    let step = INGEST.submit(project, (8, "changed".into())).await?;
+    reaches(&job, |task| task.unfit && task.message.contains("expected 2 arguments")).await?;
+    reaches(&item, |task| task.unfit && task.message.contains("expected f64")).await?;
+    reaches(&step, |task| task.unfit && task.message.contains("has another type")).await?;
+    let edit = latest::RetryTaskRequest::default().with_project(project.id()).with_task(job.id());
+    let edit = edit.with_payload(r#"{"args": [7, ""]}"#);
+    while let Err(error) = project.client().call(edit.clone()).await {
+        // The job is being offered to the worker again.
+        assert_eq!(error.code, "RunBusy", "{error}");
+        tokio::time::sleep(POLL).await;
+    }
+    assert_eq!(job.result().await?, 7);
+
+    // No release can accept these, so they fail at once.
+    let remote = Task::<String, f64>::remote("halve").submit(project, "seven".into()).await?;
+    for refused in [remote, HALVE.submit(project, f64::NAN).await?] {
+        assert_eq!(failure(&refused).await, (TaskState::Error, "InvalidArguments".into()));
+    }
+
+    let unchecked = Task::<f64, f64>::remote("halve").call(4.0).idempotency_key("half");
+    let first = unchecked.submit(project).await?;
+    let repeated = HALVE.call(4.0).idempotency_key("half").submit(project).await?;
+    assert_eq!((repeated.id(), repeated.result().await?), (first.id(), 2.0));
+    Ok(())
+}
+
 /// The Python function `arguments` returns the list of its positional arguments.
 async fn check_python(project: &Project) -> Outcome {
     async fn seen<A: Serialize + for<'a> Deserialize<'a>>(to: &Project, args: A) -> Outcome<Value> {
-        Ok(Task::<A, Value>::new("arguments").submit(to, args).await?.result().await?)
+        Ok(Task::<A, Value>::remote("arguments").submit(to, args).await?.result().await?)
     }
     assert_eq!(seen(project, ()).await?, json!([]));
     assert_eq!(seen(project, (1, "b".to_owned())).await?, json!([1, "b"]));
@@ -419,8 +522,8 @@ async fn check_python(project: &Project) -> Outcome {
     assert_eq!(seen(project, None::<u8>).await?, json!([null]));
     let user = User { id: u64::MAX, name: "Zoë".into() };
     assert_eq!(seen(project, user).await?, json!([{"id": u64::MAX, "name": "Zoë"}]));
-    Task::<()>::new("silent").submit(project, ()).await?.result().await?;
-    let broken = Task::<()>::new("broken").submit(project, ()).await?;
+    Task::<()>::remote("silent").submit(project, ()).await?.result().await?;
+    let broken = Task::<()>::remote("broken").submit(project, ()).await?;
     assert_eq!(failure(&broken).await, (TaskState::Error, "ZeroDivisionError".into()));
     Ok(())
 }
@@ -431,6 +534,10 @@ async fn main() -> Outcome {
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => serve_tasks().await,
         ["neighbors"] => serve_neighbors().await,
+        ["long-jobs"] => serve_long_jobs().await,
+        ["supersede"] => check_supersede(&Project::from_env()?).await,
+        ["costs"] => check_costs(&Project::from_env()?).await,
+        ["unfit"] => check_unfit(&Project::from_env()?).await,
         ["handles"] => check_handles(&Project::from_env()?).await,
         ["python"] => check_python(&Project::from_env()?).await,
         ["streams"] => check_streams(&Project::from_env()?).await,

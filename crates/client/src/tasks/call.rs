@@ -14,20 +14,27 @@ use crate::{Error, Outcome, latest};
 #[must_use = "a call does nothing until it is submitted"]
 pub struct Call<R> {
     task: latest::NewTask,
-    /// Why the arguments could not be serialized. `submit` reports it.
-    error: Option<serde_json::Error>,
+    /// The first mistake in the arguments or options. `submit` reports it.
+    error: Option<String>,
+    /// The function's shared limits, if they are known.
+    limits: Option<Vec<&'static str>>,
     idempotency_key: String,
     result: PhantomData<fn() -> R>,
 }
 
 impl<R> Call<R> {
-    pub(super) fn new(name: &str, payload: serde_json::Result<String>) -> Call<R> {
-        let task = latest::NewTask::default().with_code(name);
+    pub(super) fn new(
+        name: &str,
+        payload: serde_json::Result<String>,
+        is_checked: bool,
+        limits: Option<Vec<&'static str>>,
+    ) -> Call<R> {
+        let task = latest::NewTask::default().with_code(name).with_checked_arguments(is_checked);
         let (task, error) = match payload {
             Ok(payload) => (task.with_payload(payload), None),
-            Err(error) => (task, Some(error)),
+            Err(error) => (task, Some(format!("The arguments of {name} are not JSON: {error}"))),
         };
-        Call { task, error, idempotency_key: String::new(), result: PhantomData }
+        Call { task, error, limits, idempotency_key: String::new(), result: PhantomData }
     }
 
     /// Starts the task no earlier than after `delay`, which is at most 366 days.
@@ -60,6 +67,38 @@ impl<R> Call<R> {
     /// running one.
     pub fn replace(mut self) -> Call<R> {
         self.task.replace = true;
+        self
+    }
+
+    /// With [`unique`](Call::unique), lets the job with the highest number win, such as that of the
+    /// newest upload. It cannot be combined with `replace` or `once`, and needs cluster version 6.
+    ///
+    /// A higher number than the value has had cancels the older job and its children, also while it
+    /// runs or is suspended. The new job starts once the older one has stopped. An equal or lower
+    /// number returns the newest job, even if that has ended.
+    pub fn supersede(mut self, number: u64) -> Call<R> {
+        self.task.supersede = Some(number);
+        self
+    }
+
+    /// Counts each start as `amount`, from 1 to 1,000,000,000, under the function's highest rate.
+    /// That rate may be its own or that of a shared limit. It needs cluster version 6.
+    pub fn cost(mut self, amount: u32) -> Call<R> {
+        self.task.cost = Some(amount);
+        self
+    }
+
+    /// Works like [`cost`](Call::cost), for the rate of one shared limit. Call it once for each
+    /// limit. The submit fails if the task's definition does not name that limit, unless it is
+    /// [remote](super::Task::remote).
+    pub fn limit_cost(mut self, limit: &str, amount: u32) -> Call<R> {
+        if self.limits.as_ref().is_some_and(|limits| !limits.contains(&limit)) {
+            self.error.get_or_insert(format!(
+                "{} has no shared limit named {limit:?}. Add it with `Task::limits`",
+                self.task.code
+            ));
+        }
+        self.task.limit_costs.insert(limit.to_owned(), amount);
         self
     }
 
@@ -159,7 +198,7 @@ impl Project {
         if count == 0 {
             return Ok(Vec::new());
         }
-        let response = self.submit_or_wait(request).await?;
+        let response = self.submit_or_repeat(request).await?;
         if response.ids.len() != count {
             let detail = format!("The response has {} ids for {count} tasks", response.ids.len());
             return Err(Error {
@@ -171,6 +210,22 @@ impl Project {
         let existed = response.existed.into_iter().chain(std::iter::repeat(false));
         let handles = response.ids.into_iter().zip(existed);
         Ok(handles.map(|(id, existed)| TaskHandle::new(self, id, existed)).collect())
+    }
+
+    /// `checked_arguments` is part of what an idempotency key identifies, and the key's first submit
+    /// may have come from a client that did not set it.
+    async fn submit_or_repeat(
+        &self,
+        mut request: latest::SubmitTasksRequest,
+    ) -> Result<latest::SubmitTasksResponse, Error> {
+        let is_checked = request.tasks.iter().any(|task| task.checked_arguments);
+        match self.submit_or_wait(request.clone()).await {
+            Err(error) if is_checked && error.code == "RetryKeyMismatch" => {
+                request.tasks.iter_mut().for_each(|task| task.checked_arguments = false);
+                self.submit_or_wait(request).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// `accept_unknown` is part of what an idempotency key identifies. It is sent only after a
@@ -194,8 +249,7 @@ impl Project {
     ) -> Result<latest::SubmitTasksRequest, Error> {
         let mut request = latest::SubmitTasksRequest::default().with_project(self.id());
         for Call { mut task, error, idempotency_key, .. } in calls {
-            if let Some(error) = error {
-                let detail = format!("The arguments of {} are not JSON: {error}", task.code);
+            if let Some(detail) = error {
                 return Err(refused("RequestMalformed", detail));
             }
             if request.tasks.is_empty() {

@@ -8,7 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::{Call, Project, TaskHandle, payload};
+use super::payload::{self, Input};
+use super::{Call, Project, TaskHandle};
 use crate::Error;
 
 /// A function that runs as a task, takes the arguments `A`, and returns `R`.
@@ -24,8 +25,10 @@ use crate::Error;
 /// - A caller may leave out arguments at the end if their type is an `Option`.
 /// - Keyword arguments become the fields of the only argument. They cannot be mixed with positional
 ///   arguments.
-/// - Arguments that do not deserialize fail the task without a retry. The message names the part
-///   that is wrong, as in `InvalidArguments: pair: [1]: invalid type: string "two", expected i64`.
+/// - If the arguments do not deserialize, the function is not called. A job that has saved steps,
+///   or whose submitter has checked its arguments as [`Task::new`] does, waits for another worker.
+///   Any other job fails without a retry. The message names the part that is wrong, as in
+///   `InvalidArguments: pair: [1]: invalid type: string "two", expected i64`.
 /// - A value from the typed codec of the other SDKs arrives in its JSON form. For example, a date
 ///   is an ISO 8601 string, and bytes are a base64 string.
 /// - A payload that does not come from an SDK is the only argument, and a function without
@@ -42,6 +45,8 @@ pub struct Task<A, R = (), K = Single> {
     settings: Settings,
     /// It is set exactly if `K` is [`Batch`].
     batch: Option<BatchSettings>,
+    /// Whether the types and settings only describe a function that is defined elsewhere.
+    is_remote: bool,
     types: PhantomData<fn(A, K) -> R>,
 }
 
@@ -70,7 +75,8 @@ pub struct Task<A, R = (), K = Single> {
 /// ```
 ///
 /// - An item is always one argument, even if `I` is a tuple.
-/// - An item that does not deserialize fails without a retry, and the function runs without it.
+/// - An item that does not deserialize waits or fails as a [`Task`] does, and the function runs
+///   without it.
 /// - A list of the wrong length fails all items without a retry.
 /// - [`Context::items`](super::Context::items) describes each item. The context's other methods,
 ///   the log and the progress are those of the first task. Steps, waits and `emit` fail.
@@ -92,15 +98,25 @@ struct BatchSettings {
 
 impl<A, R> Task<A, R> {
     /// Defines a task with the default settings. Its name must be unique in the project.
+    ///
+    /// The compiler checks its calls against the function. So if their arguments do not fit on a
+    /// worker, that worker runs another release, and the job waits for one that fits.
     pub const fn new(name: &'static str) -> Task<A, R> {
-        Task { name, settings: Settings::NONE, batch: None, types: PhantomData }
+        Task { name, settings: Settings::NONE, batch: None, is_remote: false, types: PhantomData }
+    }
+
+    /// Describes a function that is defined elsewhere, for example in another language. Nothing
+    /// checks `A` against that function, so a job whose arguments do not fit fails at once.
+    pub const fn remote(name: &'static str) -> Task<A, R> {
+        Task { is_remote: true, ..Task::new(name) }
     }
 
     /// Runs up to `size` jobs in one call of the function, from 1 to 1,000.
     #[must_use]
     pub const fn batch(self, size: u32) -> BatchTask<A, R> {
         let batch = Some(BatchSettings { size, wait: None });
-        Task { name: self.name, settings: self.settings, batch, types: PhantomData }
+        let Task { name, settings, is_remote, .. } = self;
+        Task { name, settings, batch, is_remote, types: PhantomData }
     }
 }
 
@@ -134,12 +150,26 @@ impl<A, R, K> Task<A, R, K> {
     pub(super) fn retry_count(&self) -> Option<u32> {
         self.settings.retries.map(|(count,)| count)
     }
+
+    fn limit_names(&self) -> Vec<&'static str> {
+        let several = self.settings.limits.map_or(&[][..], |(names,)| names);
+        let one = self.settings.limit.map(|(name,)| name).filter(|name| !several.contains(name));
+        one.into_iter().chain(several.iter().copied()).collect()
+    }
 }
 
 impl<A: Serialize + DeserializeOwned, R, K> Task<A, R, K> {
     /// Prepares a call, which can be given options before it is submitted.
     pub fn call(&self, arguments: A) -> Call<R> {
-        Call::new(self.name, self.payload(&arguments))
+        let payload = self.payload(&arguments);
+        let is_checked = !self.is_remote && payload.as_ref().is_ok_and(|json| self.accepts(json));
+        Call::new(self.name, payload, is_checked, (!self.is_remote).then(|| self.limit_names()))
+    }
+
+    /// Some values do not survive JSON, such as NaN. Their job would wait for a worker forever.
+    fn accepts(&self, json: &str) -> bool {
+        let input = Input::Payload(payload::parse(json.as_bytes()));
+        payload::decode_for::<A>(self.batch.is_some(), input).is_ok()
     }
 
     /// Submits a call without options, and returns when the task is committed.
@@ -183,6 +213,10 @@ macro_rules! settings {
                 $(if let Some(($($name,)+)) = self.settings.$key {
                     table.insert(stringify!($key).to_owned(), Value::from($json));
                 })+
+                // The manifest has one key for a name and for a list of names.
+                if table.remove("limits").is_some() && !self.limit_names().is_empty() {
+                    table.insert("limit".to_owned(), self.limit_names().into());
+                }
                 if let Some(BatchSettings { size, wait }) = self.batch {
                     table.insert("batch".to_owned(), size.into());
                     table.extend(wait.map(|it| ("batch_wait".to_owned(), it.as_secs_f64().into())));
@@ -224,6 +258,9 @@ settings! {
     key_burst(count: u32) => count;
     /// Counts the tasks towards a shared limit, which the manifest or `bessemer limit set` creates.
     limit(name: &'static str) => name;
+    /// Counts the tasks towards several shared limits, besides that of `limit`. A task can have 4,
+    /// and takes them together or not at all.
+    limits(names: &'static [&'static str]) => names;
     /// Refuses submits while this many tasks are unfinished.
     max_unfinished(count: u32) => count;
     /// Keeps completed and cancelled tasks for 1 minute to 90 days. The default is 7 days.
@@ -237,6 +274,9 @@ settings! {
     secrets(names: &'static [&'static str]) => names;
     /// Adds permissions to the task's token, such as `post:results`.
     allow(permissions: &'static [&'static str]) => permissions;
+    /// Lists up to 8 former names of the function. It also runs the jobs that have those names, and
+    /// shares their `unique`, `once` and `supersede` values.
+    aliases(names: &'static [&'static str]) => names;
     /// Names a function that is told of timeouts, crashes, losses, cancellations and expiries.
     on_abort(function: &'static str) => function;
     /// With `true`, a task that is lost after its start fails instead of running again.

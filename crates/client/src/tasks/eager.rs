@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::attempt::Attempt;
 use super::batch::Item;
 use super::eager_store::EagerStore;
 use super::failure::Retry;
+use super::hooks::{ENDED_VARIABLE, ON_CANCEL, ON_FAILURE, hook_name};
 use super::router::Handler;
 use super::run::{Outcome, call, check_size, execute, unknown_function};
 use super::{BatchTask, Failure, Router, StreamError, StreamEvent, Task, payload, stream};
@@ -24,9 +25,9 @@ const REQUESTED_RETRIES_MAX: u32 = 100;
 /// Runs the functions of a router in a test, without a cluster or a worker.
 ///
 /// Arguments, results, steps and items are serialized as in production. A failed job is retried by
-/// its `retries`, without the delay. Sleeps are skipped, and timeouts and limits are ignored. Logs
-/// go to standard error. There is no cluster, so [`Context::project`](super::Context::project)
-/// fails.
+/// its `retries`, without the delay, and then its [`on_failure`](Router::on_failure) runs. Sleeps
+/// are skipped, and timeouts and limits are ignored. Logs go to standard error. There is no cluster,
+/// so [`Context::project`](super::Context::project) fails.
 ///
 /// ```
 /// use bessemer_client::tasks::{Eager, Router, StreamEvent, Task};
@@ -59,6 +60,8 @@ pub struct Eager {
 pub struct EagerJob<R> {
     /// The result or the failure of the last try.
     pub result: Result<R, Failure>,
+    /// The outcome of the hook `on_failure`, if the job has failed and has that hook.
+    pub on_failure: Option<Result<(), Failure>>,
     events: Vec<latest::StreamEvent>,
 }
 
@@ -76,6 +79,8 @@ struct Try {
     attempt: u32,
     retry: u32,
     retries: Option<u32>,
+    /// For a hook, the value of `ENDED_VARIABLE`.
+    ended: Option<String>,
 }
 
 impl Eager {
@@ -103,25 +108,40 @@ impl Eager {
         A: Serialize + DeserializeOwned,
         R: DeserializeOwned,
     {
-        let mut current = self.first_try(&task);
-        let store = Arc::new(EagerStore::new(&current.job_id, task.name(), self.signals.clone()));
-        let payload = encode(&task, &arguments);
-        let outcome = loop {
-            let Ok(body) = &payload else { break payload };
-            store.start_attempt();
-            let attempt = Attempt::eager(task.name(), self.variables(&current), store.clone());
-            let handler = self.router.handler(task.name());
-            let outcome = execute(&Arc::new(attempt), handler, body.clone().into()).await;
-            if !self.advance(&mut current, &outcome) {
-                break outcome;
+        let (name, mut current) = (task.name(), self.first_try(task.retry_count()));
+        let store = self.new_store(name, &current);
+        let (outcome, on_failure) = match encode(&task, &arguments) {
+            Ok(payload) => {
+                let outcome = self.run_tries(name, &payload, &mut current, &store).await;
+                let on_failure = self.on_failure(name, &payload, &current, &outcome).await;
+                (outcome, on_failure)
             }
+            refused => (refused, None),
         };
         let state = if outcome.is_ok() { TaskState::Complete } else { TaskState::Error };
-        EagerJob { result: decode(outcome), events: store.end(state) }
+        EagerJob { result: decode(outcome), on_failure, events: store.end(state) }
+    }
+
+    /// Cancels a job before its start, and returns the outcome of its
+    /// [`on_cancel`](Router::on_cancel). It fails if the task lacks that hook.
+    pub async fn cancel<A, R, K>(&self, task: Task<A, R, K>, arguments: A) -> Result<(), Failure>
+    where
+        A: Serialize + DeserializeOwned,
+    {
+        self.on_cancel(task.name(), &encode(&task, &arguments)?, false).await
+    }
+
+    /// Works like [`cancel`](Eager::cancel), for a job that a newer one has superseded.
+    pub async fn supersede<A, R, K>(&self, task: Task<A, R, K>, arguments: A) -> Result<(), Failure>
+    where
+        A: Serialize + DeserializeOwned,
+    {
+        self.on_cancel(task.name(), &encode(&task, &arguments)?, true).await
     }
 
     /// Runs a job for each item, and returns their results in the same order. Up to the task's
-    /// `batch` items share a call, and so do the items that are retried.
+    /// `batch` items share a call, and so do the items that are retried. `on_failure` runs for each
+    /// item that has failed, and its own failure is only logged.
     pub async fn run_batch<I, R>(
         &self,
         task: BatchTask<I, R>,
@@ -133,9 +153,9 @@ impl Eager {
     {
         let mut outcomes: Vec<Outcome> = items.into_iter().map(|it| encode(&task, &it)).collect();
         let payloads = outcomes.iter().enumerate().filter_map(|(index, payload)| {
-            Some((index, payload::parse(payload.as_ref().ok()?.as_bytes()), self.first_try(&task)))
+            Some((index, payload.clone().ok()?, self.first_try(task.retry_count())))
         });
-        let mut waiting: Vec<(usize, Value, Try)> = payloads.collect();
+        let mut waiting: Vec<(usize, String, Try)> = payloads.collect();
         let size = task.batch_size().unwrap_or(1).max(1) as usize;
         while !waiting.is_empty() {
             let jobs: Vec<_> = waiting.drain(..size.min(waiting.len())).collect();
@@ -145,23 +165,77 @@ impl Eager {
                 outcomes[index] = outcome.and_then(check_size);
                 if self.advance(&mut current, &outcomes[index]) {
                     waiting.push((index, payload, current));
+                } else {
+                    self.on_failure(task.name(), &payload, &current, &outcomes[index]).await;
                 }
             }
         }
         outcomes.into_iter().map(decode).collect()
     }
 
+    async fn run_tries(
+        &self,
+        name: &str,
+        payload: &str,
+        current: &mut Try,
+        store: &Arc<EagerStore>,
+    ) -> Outcome {
+        loop {
+            store.start_attempt();
+            let attempt = Arc::new(Attempt::eager(name, self.variables(current), store.clone()));
+            let outcome = execute(&attempt, self.router.handler(name), payload.into()).await;
+            if !self.advance(current, &outcome) {
+                return outcome;
+            }
+        }
+    }
+
+    /// Runs the hook if `outcome` is a failure, and if the function has the hook.
+    async fn on_failure(
+        &self,
+        name: &str,
+        payload: &str,
+        last: &Try,
+        outcome: &Outcome,
+    ) -> Option<Result<(), Failure>> {
+        let (failure, hook) = (outcome.as_ref().err()?, hook_name(name, ON_FAILURE));
+        self.router.settings(&hook)?;
+        let ended = json!({
+            "task": last.task_id, "function": name, "state": "error",
+            "message": failure.to_string(), "type": failure.kind(),
+        });
+        Some(self.run_hook(&hook, payload, ended).await)
+    }
+
+    async fn on_cancel(&self, name: &str, payload: &str, superseded: bool) -> Result<(), Failure> {
+        let ended = json!({
+            "task": self.new_id(), "function": name, "state": "cancelled", "superseded": superseded,
+            "message": if superseded { "Superseded by a newer job" } else { "" },
+        });
+        self.run_hook(&hook_name(name, ON_CANCEL), payload, ended).await
+    }
+
+    async fn run_hook(&self, hook: &str, payload: &str, ended: Value) -> Result<(), Failure> {
+        let settings = self.router.settings(hook).ok_or_else(|| unknown_function(hook))?;
+        let retries = settings["retries"].as_u64().and_then(|count| count.try_into().ok());
+        let mut current = Try { ended: Some(ended.to_string()), ..self.first_try(retries) };
+        let store = self.new_store(hook, &current);
+        let outcome = self.run_tries(hook, payload, &mut current, &store).await;
+        outcome.map(drop).inspect_err(|failure| eprintln!("{hook} failed: {failure}"))
+    }
+
     async fn call_batch(
         &self,
         name: &str,
-        jobs: &[(usize, Value, Try)],
+        jobs: &[(usize, String, Try)],
     ) -> Result<Vec<Outcome>, Failure> {
         let Some(Handler::Batch(function)) = self.router.handler(name) else {
             return Err(unknown_function(name));
         };
         let items = jobs.iter().map(|(_, payload, current)| {
             let variables = self.variables(current);
-            Item::of_task(|name| variables.get(name).map(String::as_str), payload.clone())
+            let event = payload::parse(payload.as_bytes());
+            Item::of_task(|name| variables.get(name).map(String::as_str), event)
         });
         let (_, _, first) = &jobs[0];
         let store = Arc::new(EagerStore::new(&first.job_id, name, HashMap::new()));
@@ -173,9 +247,13 @@ impl Eager {
         format!("{:024x}", self.last_id.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    fn first_try<A, R, K>(&self, task: &Task<A, R, K>) -> Try {
+    fn new_store(&self, name: &str, first: &Try) -> Arc<EagerStore> {
+        Arc::new(EagerStore::new(&first.job_id, name, self.signals.clone()))
+    }
+
+    fn first_try(&self, retries: Option<u32>) -> Try {
         let id = self.new_id();
-        Try { job_id: id.clone(), task_id: id, attempt: 1, retry: 0, retries: task.retry_count() }
+        Try { job_id: id.clone(), task_id: id, attempt: 1, retry: 0, retries, ended: None }
     }
 
     fn variables(&self, current: &Try) -> HashMap<String, String> {
@@ -187,14 +265,15 @@ impl Eager {
             ("TASK_RETRY", current.retry.to_string()),
             ("TASK_RETRIES_LEFT", retries_left.to_string()),
         ];
-        let own = own.map(|(name, value)| (name.to_owned(), value));
+        let ended = current.ended.clone().map(|ended| (ENDED_VARIABLE, ended));
+        let own = own.into_iter().chain(ended).map(|(name, value)| (name.to_owned(), value));
         self.variables.clone().into_iter().chain(own).collect()
     }
 
     /// Moves on to the job's next attempt, and returns whether `outcome` leads to one.
     fn advance(&self, current: &mut Try, outcome: &Outcome) -> bool {
         let retries = match outcome.as_ref().err().map(Failure::retry) {
-            None | Some(Retry::Never) => return false,
+            None | Some(Retry::Never | Retry::Unfit) => return false,
             Some(Retry::AsConfigured) => current.retries.unwrap_or(0),
             Some(Retry::After(_)) => current.retries.unwrap_or(REQUESTED_RETRIES_MAX),
             Some(Retry::Throttled(_)) => {
@@ -202,9 +281,12 @@ impl Eager {
                 return current.attempt <= REQUESTED_RETRIES_MAX;
             }
         };
+        if current.retry >= retries {
+            return false;
+        }
         (current.task_id, current.attempt) = (self.new_id(), 1);
         current.retry += 1;
-        current.retry <= retries
+        true
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Failure {
 pub(super) enum Retry {
     AsConfigured,
     Never,
+    /// The cluster decides whether the task fails, or waits for another worker.
+    Unfit,
     After(Duration),
     Throttled(Duration),
 }
@@ -63,7 +65,7 @@ impl Failure {
 
     /// Returns whether the task fails without a retry.
     pub fn is_permanent(&self) -> bool {
-        self.retry == Retry::Never
+        matches!(self.retry, Retry::Never | Retry::Unfit)
     }
 
     pub(super) fn retry(&self) -> Retry {
@@ -73,6 +75,11 @@ impl Failure {
     /// Returns a failure that this crate has detected, and that a retry would repeat.
     pub(super) fn fatal(kind: &str, message: impl Into<String>) -> Failure {
         Failure { retry: Retry::Never, ..Failure::plain(kind, message) }
+    }
+
+    /// Returns the failure for stored data that another release of the function may accept.
+    pub(super) fn unfit(kind: &str, message: impl Into<String>) -> Failure {
+        Failure { retry: Retry::Unfit, ..Failure::plain(kind, message) }
     }
 
     pub(super) fn throttled(delay: Duration) -> Failure {
@@ -94,12 +101,14 @@ impl Failure {
     pub(super) fn with_hints(&self, mut fields: Value) -> Value {
         fields["bessemerRetry"] = match self.retry {
             Retry::AsConfigured => return fields,
-            Retry::Never => false.into(),
+            Retry::Never | Retry::Unfit => false.into(),
             Retry::After(delay) | Retry::Throttled(delay) => delay.as_secs_f64().into(),
         };
-        if let Retry::Throttled(_) = self.retry {
-            fields["bessemerCause"] = "throttled".into();
-        }
+        fields["bessemerCause"] = match self.retry {
+            Retry::Throttled(_) => "throttled".into(),
+            Retry::Unfit => "unfit".into(),
+            _ => return fields,
+        };
         fields
     }
 

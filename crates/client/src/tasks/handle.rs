@@ -201,11 +201,19 @@ impl<R> fmt::Debug for TaskHandle<R> {
 #[non_exhaustive]
 pub enum ResultError {
     /// The last try failed, timed out or was cancelled. Its `state`, `message` and `error` say why.
+    /// See also [`ResultError::is_superseded`].
     Failed(Box<latest::Task>),
     /// The task completed, but its result does not deserialize as the handle's type.
     Mismatch(String),
     /// The cluster rejected the request, or has never been reached. The task may still be running.
     Request(Error),
+}
+
+impl ResultError {
+    /// Returns whether a newer job has [superseded](super::Call::supersede) the job, or its parent.
+    pub fn is_superseded(&self) -> bool {
+        matches!(self, ResultError::Failed(task) if task.superseded)
+    }
 }
 
 impl From<Error> for ResultError {
@@ -218,13 +226,7 @@ impl fmt::Display for ResultError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ResultError::Failed(task) => {
-                let ending = match task.state() {
-                    TaskState::TimedOut => "timed out",
-                    TaskState::Cancelled => "was cancelled",
-                    _ => "failed",
-                };
-                let separator = if task.message.is_empty() { "" } else { ": " };
-                write!(f, "Task {} of {} {ending}{separator}{}", task.id, task.code, task.message)
+                write_ending(f, &task.id, &task.code, task.state(), &task.message)
             }
             ResultError::Mismatch(why) => f.write_str(why),
             ResultError::Request(error) => error.fmt(f),
@@ -233,3 +235,19 @@ impl fmt::Display for ResultError {
 }
 
 impl std::error::Error for ResultError {}
+
+pub(super) fn write_ending(
+    f: &mut fmt::Formatter<'_>,
+    id: &str,
+    function: &str,
+    state: TaskState,
+    message: &str,
+) -> fmt::Result {
+    let ending = match state {
+        TaskState::TimedOut => "timed out",
+        TaskState::Cancelled => "was cancelled",
+        _ => "failed",
+    };
+    let separator = if message.is_empty() { "" } else { ": " };
+    write!(f, "Task {id} of {function} {ending}{separator}{message}")
+}

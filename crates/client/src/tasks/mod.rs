@@ -36,6 +36,7 @@ mod emit;
 mod failure;
 mod frames;
 mod handle;
+mod hooks;
 mod log;
 mod mask;
 mod payload;
@@ -55,6 +56,7 @@ pub use definition::{Batch, BatchTask, Priority, Single, Task};
 pub use eager::{Eager, EagerJob};
 pub use failure::Failure;
 pub use handle::{ResultError, TaskHandle};
+pub use hooks::TaskFailed;
 pub use log::LogWriter;
 #[cfg(feature = "tracing")]
 pub use log::log_layer;

@@ -109,6 +109,11 @@ pub(super) fn decode_item<I: DeserializeOwned>(input: Input) -> Result<I, String
     decode(Shape::Item, input)
 }
 
+/// Decodes the input of one job, which is an item if its function has `batch`.
+pub(super) fn decode_for<A: DeserializeOwned>(is_batch: bool, input: Input) -> Result<A, String> {
+    if is_batch { decode_item(input) } else { decode_arguments(input) }
+}
+
 fn decode<A: DeserializeOwned>(shape: Shape, input: Input) -> Result<A, String> {
     let only = match input {
         Input::Payload(payload) if is_call(&payload) => return from_call(shape, payload),

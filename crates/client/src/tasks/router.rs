@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::batch::{self, BatchFunction};
 use super::payload::{self, Input};
@@ -34,7 +34,7 @@ pub(super) enum Handler<S> {
 #[derive(Clone)]
 #[must_use]
 pub struct Router<S = ()> {
-    routes: BTreeMap<&'static str, Route<S>>,
+    routes: BTreeMap<String, Route<S>>,
 }
 
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
                 encode_result(name, &result)
             })
         });
-        self.route(task, Handler::Single(erased))
+        self.route(name.to_owned(), task.settings(), Handler::Single(erased))
     }
 
     /// Adds the function that runs the batches of `task`.
@@ -87,7 +87,8 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
         F: Fn(Context<S>, Vec<I>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = BatchResult<R>> + Send + 'static,
     {
-        self.route(task, Handler::Batch(batch::erase(task.name(), function)))
+        let handler = Handler::Batch(batch::erase(task.name(), function));
+        self.route(task.name().to_owned(), task.settings(), handler)
     }
 
     /// Adds all functions of another router.
@@ -106,7 +107,7 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
     /// Provides the state of the functions that were added so far. Each call gets a clone of it,
     /// so put large data into an [`Arc`].
     pub fn with_state<Next>(self, state: S) -> Router<Next> {
-        let provide = |(name, Route { description, handler }): (&'static str, Route<S>)| {
+        let provide = |(name, Route { description, handler }): (String, Route<S>)| {
             let handler = match handler {
                 Handler::Single(function) => Handler::Single(bind(function, state.clone())),
                 Handler::Batch(function) => Handler::Batch(bind(function, state.clone())),
@@ -117,19 +118,28 @@ impl<S: Clone + Send + Sync + 'static> Router<S> {
     }
 
     #[track_caller]
-    fn route<A, R, K>(mut self, task: Task<A, R, K>, handler: Handler<S>) -> Router<S> {
-        let (name, place) = (task.name(), Location::caller());
+    pub(super) fn route(
+        mut self,
+        name: String,
+        settings: Map<String, Value>,
+        handler: Handler<S>,
+    ) -> Router<S> {
+        let place = Location::caller();
         let description = json!({
-            "name": name, "settings": task.settings(), "file": place.file(), "line": place.line(),
+            "name": name, "settings": settings, "file": place.file(), "line": place.line(),
         });
         self.insert(name, Route { description, handler });
         self
     }
 
+    pub(super) fn settings_mut(&mut self, name: &str) -> Option<&mut Value> {
+        self.routes.get_mut(name).map(|route| &mut route.description["settings"])
+    }
+
     #[track_caller]
-    fn insert(&mut self, name: &'static str, route: Route<S>) {
-        let is_new = self.routes.insert(name, route).is_none();
-        assert!(is_new, "The router already has a task named {name:?}");
+    fn insert(&mut self, name: String, route: Route<S>) {
+        assert!(!self.routes.contains_key(&name), "The router already has a task named {name:?}");
+        self.routes.insert(name, route);
     }
 }
 
@@ -147,7 +157,7 @@ where
 }
 
 pub(super) fn invalid_arguments(name: &str, why: &str) -> Failure {
-    Failure::fatal("InvalidArguments", format!("{name}: {why}"))
+    Failure::unfit("InvalidArguments", format!("{name}: {why}"))
 }
 
 pub(super) fn encode_result(name: &str, result: &impl Serialize) -> Outcome {
@@ -162,7 +172,20 @@ impl Router {
     }
 
     pub(super) fn handler(&self, name: &str) -> Option<Handler<()>> {
-        self.routes.get(name).map(|route| route.handler.clone())
+        self.find(name).map(|route| route.handler.clone())
+    }
+
+    pub(super) fn settings(&self, name: &str) -> Option<&Value> {
+        self.find(name).map(|route| &route.description["settings"])
+    }
+
+    /// A function's own name wins over an alias of another one.
+    fn find(&self, name: &str) -> Option<&Route<()>> {
+        let has_alias = |route: &&Route<()>| {
+            let aliases = route.description["settings"]["aliases"].as_array();
+            aliases.is_some_and(|aliases| aliases.iter().any(|alias| alias == name))
+        };
+        self.routes.get(name).or_else(|| self.routes.values().find(has_alias))
     }
 }
 

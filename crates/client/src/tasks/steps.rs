@@ -86,7 +86,8 @@ impl<S> Context<S> {
     /// Runs `work` and saves its result, or returns what an earlier attempt or try has saved.
     ///
     /// The result is always decoded from its JSON, which may have 1 MiB. All results of a job
-    /// may have 32 MiB together. A failure is not saved.
+    /// may have 32 MiB together. A failure is not saved. If the result of an earlier attempt no
+    /// longer deserializes, returning the error lets the job wait for a worker that can read it.
     ///
     /// Each step of a task needs its own name. Steps may run concurrently, but not inside each
     /// other. `work` runs again if the attempt is lost before the result is saved, so pass
@@ -112,7 +113,12 @@ impl<S> Context<S> {
             }
         };
         claim.is_kept = true;
-        decode(name, payload::unpack(&value_of(&step)))
+        let value = decode(name, payload::unpack(&value_of(&step)));
+        // Another release may be able to read what an earlier attempt has saved.
+        value.map_err(|why| match claim.saved {
+            Some(_) => Failure::unfit("StepError", why),
+            None => misuse(why),
+        })
     }
 
     /// Returns an idempotency key of 32 hex digits for the step with this name. It is the same in
@@ -146,7 +152,7 @@ impl<S> Context<S> {
         if step.state() == StepState::TimedOut {
             return Ok(None);
         }
-        decode(name, &value_of(&step)).map(Some)
+        decode(name, &value_of(&step)).map(Some).map_err(misuse)
     }
 
     async fn wait(&self, name: &str, kind: StepKind, timeout: Duration) -> Result<Step, Failure> {
@@ -287,7 +293,7 @@ fn value_of(step: &Step) -> Value {
     step.value.as_ref().map_or(Value::Null, |json| payload::parse(json.as_bytes()))
 }
 
-fn decode<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, Failure> {
+fn decode<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, String> {
     payload::deserialize(value)
-        .map_err(|why| misuse(format!("The saved value of {name:?} has another type: {why}")))
+        .map_err(|why| format!("The saved value of {name:?} has another type: {why}"))
 }

@@ -2,6 +2,7 @@
 
 mod eager;
 mod failures;
+mod hooks;
 mod latest;
 mod latest_declarations;
 mod signatures;
