@@ -13,11 +13,11 @@ import sys
 import threading
 
 import httpx
-import psycopg
 import pytest
-import uvicorn
 
 import bessemer
+import psycopg
+import uvicorn
 from testkit import ROOT, execute, spawn, under_load, wait_until
 from testkit.databases import Postgres
 from testkit.ports import free_ports, port_is_free
