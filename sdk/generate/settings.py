@@ -121,7 +121,7 @@ def node_types(settings: list[Setting]) -> str:
     members = batch_members = ""
     for one in settings:
         kind = " | ".join(map(json.dumps, one.words)) or NODE_TYPES[one.kind][0]
-        kind += " | Limit" if one.key == "limit" else ""
+        kind = "string | Limit | readonly (string | Limit)[]" if one.key == "limit" else kind
         text = documentation(one, "In milliseconds.")
         text = re.sub(r"\w+_\w+", lambda match: names.get(match[0], match[0]), text)
         text = "\n   * ".join(textwrap.wrap(text, 90))
@@ -144,6 +144,8 @@ export interface TaskSettings {{
   retryOn?: readonly {{ prototype: Error }}[];
   /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
   softTimeoutMs?: number;
+  /** See `SchemaSettings`. */
+  args?: never;
 {members}}}
 
 /** The settings of a function that takes the items of several jobs in one call. */

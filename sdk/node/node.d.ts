@@ -13,6 +13,13 @@ declare module "node:async_hooks" {
 }
 
 declare module "node:child_process" {
+  interface Child {
+    on(event: "exit", listener: (code: number | null, signal: string | null) => void): this;
+    on(event: "error", listener: (error: Error) => void): this;
+    kill(signal: string): boolean;
+    unref(): void;
+  }
+  function spawn(file: string, args: string[], options: object): Child;
   function spawnSync(
     file: string,
     args: string[],
@@ -39,6 +46,10 @@ declare module "node:dns" {
 }
 
 declare module "node:fs" {
+  function closeSync(descriptor: number): void;
+  function mkdtempSync(prefix: string): string;
+  function openSync(path: string, flags: "a"): number;
+  function rmSync(path: string, options: { recursive: boolean; force: boolean }): void;
   function existsSync(path: string): boolean;
   function readFileSync(path: string, encoding: "utf8"): string;
   function writeSync(descriptor: number, text: string): void;
@@ -103,6 +114,13 @@ declare module "node:inspector" {
 }
 
 declare module "node:net" {
+  interface Server {
+    on(event: "error", listener: (error: Error) => void): this;
+    listen(port: number, host: string, done: () => void): this;
+    address(): { port: number };
+    close(done: () => void): this;
+  }
+  function createServer(): Server;
   class Socket {
     destroyed: boolean;
     writableLength: number;
@@ -120,9 +138,11 @@ declare module "node:net" {
 
 declare module "node:os" {
   function homedir(): string;
+  function tmpdir(): string;
 }
 
 declare module "node:path" {
+  const delimiter: string;
   function join(...parts: string[]): string;
   function resolve(...parts: string[]): string;
   function dirname(path: string): string;

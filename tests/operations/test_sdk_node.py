@@ -8,7 +8,7 @@ import unittest
 import pytest
 
 import sdk_support
-from testkit import ProjectTest
+from testkit import ProjectTest, binary
 from testkit.cli import ROOT, execute
 from worker_command_support import WorkerTest
 
@@ -18,6 +18,12 @@ SDK = ROOT / "sdk/node"
 class WithoutCluster(unittest.TestCase):
     def test_input(self):
         execute("node", SDK / "test/input.test.mjs")
+
+    def test_arguments(self):
+        execute("node", SDK / "test/arguments.test.mjs")
+
+    def test_long_jobs(self):
+        execute("node", SDK / "test/long-jobs.test.mjs")
 
     def test_batches(self):
         execute("node", SDK / "test/batches.test.mjs")
@@ -129,6 +135,59 @@ class Pipeline(WorkerTest):
         self.execute("npm", "install", "--offline", "--no-audit", "--install-links", SDK)
         self.bessemer("deploy")
         self.execute("node", "cluster.mjs")
+
+
+class LongJobs(WorkerTest):
+    """Superseding, hooks, costs, aliases, edits and erasure, in each kind of process."""
+
+    config = {"runner_slots": 2}
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.use_node()
+        shutil.copytree(SDK / "test/long", self.work, dirs_exist_ok=True)
+
+    def check(self) -> None:
+        self.assertEqual(self.code("summarize")["limits"]["limit"], "requests,tokens")
+        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/limits/tokens"))["rate"], "1000000/s")
+        self.execute("node", "cluster.mjs")
+
+    def test_in_a_worker(self) -> None:
+        self.start().ready()
+        self.check()
+
+    @pytest.mark.slow
+    def test_served(self) -> None:
+        self.start("--", "node", "serve.mjs").ready()
+        self.check()
+
+    @pytest.mark.slow
+    def test_deployed(self) -> None:
+        (self.work / "node_modules/bessemer").unlink()
+        (self.work / "package.json").write_text("{}")
+        self.execute("npm", "install", "--offline", "--no-audit", "--install-links", SDK)
+        self.bessemer("deploy")
+        self.check()
+
+    @pytest.mark.slow
+    def test_a_start_warns_of_jobs_that_a_schema_refuses(self) -> None:
+        shutil.copy(SDK / "test/schemas.mjs", self.work)
+        source = """
+            import { task, waitSignal } from "bessemer";
+            import { upload } from "./schemas.mjs";
+            export const wait = task("wait", SETTINGS, (_file) => waitSignal("go"));
+        """
+        (self.work / "hooks.mjs").write_text(source.replace("SETTINGS", "{}"))
+        worker = self.start().ready()
+        self.submit("wait", {"id": 1})
+        worker.stop()
+        (self.work / "hooks.mjs").write_text(source.replace("SETTINGS", "{ args: [upload] }"))
+        self.start().prints("not fit")
+
+    @pytest.mark.slow
+    def test_a_test_starts_its_own_worker(self) -> None:
+        (self.work / "bessemer.app.toml").unlink()
+        execute("node", "own-worker.mjs", cwd=self.work, env={"BESSEMER_BINARY": str(binary())})
 
 
 @pytest.mark.slow

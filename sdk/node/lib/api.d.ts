@@ -31,7 +31,13 @@ export type { BatchSettings, schemas, TaskSettings };
  * - A schedule must have a payload if the function's first parameter has no default value.
  *   `bessemer deploy` checks this.
  *
- * With the setting `batch`, the function takes an array of items, and returns a `BatchTask`.
+ * If a release adds a parameter without a default value, the jobs that were submitted before do not
+ * get `undefined`. They wait for a worker whose function fits. That includes TypeScript's
+ * `text?: string`, which looks like a required parameter at run time, so write `text = ""`. It does
+ * not apply to a call that left out a parameter, to `remote`, `invoke`, schedules or callbacks.
+ *
+ * With the setting `batch`, the function takes an array of items, and returns a `BatchTask`. With
+ * `args`, its arguments are checked and converted; see `SchemaSettings`.
  */
 export function task<Args extends unknown[], R>(
   name: string,
@@ -47,12 +53,126 @@ export function task<Item, R extends BatchReturn>(
   settings: BatchSettings,
   run: (items: Item[]) => R,
 ): BatchTask<Item, R>;
+export function task<Schemas extends readonly Schema[] | [], R>(
+  name: string,
+  settings: SchemaSettings<TaskSettings, Schemas>,
+  run: (...args: SchemaOutputs<Schemas>) => R,
+): SchemaTask<SchemaInputs<Schemas>, SchemaOutputs<Schemas>, R>;
+export function task<Input, Item, R extends BatchReturn>(
+  name: string,
+  settings: SchemaSettings<BatchSettings, readonly [Schema<Input, Item>]>,
+  run: (items: Item[]) => R,
+): BatchTask<Item, R, Input>;
 
 /** What `task` returns: a function that can be called directly, or submitted to the cluster. */
 export interface Task<Args extends unknown[], R> extends RemoteTask<Args, Returned<Awaited<R>>> {
   /** Calls the function directly in this process, for example in a unit test. */
   (...args: Args): R;
+  /** Defines what runs when a job has failed or timed out, and has no retry left. */
+  onFailure: DefineHook<Args>;
+  /** Defines what runs when a job is cancelled or superseded, or expires. */
+  onCancel: DefineHook<Args>;
 }
+
+/**
+ * Defines the hook of a function, and returns `run`. A function has at most one of each kind.
+ *
+ * ```js
+ * ingest.onFailure({ retries: 5 }, (error, upload) => markFailed(upload, error.message));
+ * ```
+ *
+ * The hook is a function of its own, named like `ingest.on_failure` or `ingest.on_cancel`. The
+ * cluster creates one task of it when the job ends, but none for a job that `deleteTasks` cancels.
+ * It gets the error that `result` throws, and then the job's arguments, or its one item of a batch.
+ *
+ * Define it at import, in a module that the worker or the manifest names or imports, or before
+ * `serve`. It needs no export.
+ */
+export interface DefineHook<Args extends unknown[]> {
+  (run: Hook<Args>): Hook<Args>;
+  (settings: HookSettings, run: Hook<Args>): Hook<Args>;
+}
+
+/** The function of `onFailure` or `onCancel`. */
+export type Hook<Args extends unknown[]> = (error: TaskFailed, ...args: Args) => unknown;
+
+/**
+ * The settings of a hook. It has its function's `codec`, and by default also its `pool`, `allow`,
+ * `secrets`, `memoryMib`, `cpus`, `diskMib`, `shmMib` and `volumes`, but no retries or limits.
+ */
+export type HookSettings = Omit<
+  TaskSettings,
+  "aliases" | "args" | "batch" | "batchWaitMs" | "codec"
+>;
+
+/**
+ * Settings with `args`, which has a schema for each parameter, or for one item of a batch.
+ *
+ * ```js
+ * export const ingest = task("ingest", { args: [Upload] }, (upload) => split(upload.text));
+ * ```
+ *
+ * - A submit throws a `TypeError` if a schema refuses its argument, or if there are more arguments
+ *   than schemas. A missing argument is checked as `undefined`.
+ * - The task stores the arguments as they were given. The function and its hooks get the outputs of
+ *   the schemas, with their defaults and transformations. A direct call checks nothing.
+ * - If a release has schemas that refuse a job's arguments, the job waits for a worker that fits.
+ *   The worker warns of such jobs at its start. It sees a missing argument, and also the types and
+ *   required properties if the schema's library implements Standard JSON Schema.
+ * - A task that no submit has checked, such as one from `remote`, fails without a retry instead,
+ *   unless it has saved steps.
+ */
+export type SchemaSettings<Settings, Schemas> = Omit<Settings, "args"> & { args: Schemas };
+
+/** What `task` returns with the setting `args`. A submit takes the inputs of the schemas. */
+export interface SchemaTask<Inputs extends unknown[], Outputs extends unknown[], R>
+  extends RemoteTask<Inputs, Returned<Awaited<R>>> {
+  /** Calls the function directly in this process, without the schemas. */
+  (...args: Outputs): R;
+  onFailure: DefineHook<Outputs>;
+  onCancel: DefineHook<Outputs>;
+}
+
+/** A Standard Schema, as Zod, Valibot and ArkType create it. It must validate synchronously. */
+export interface Schema<Input = unknown, Output = Input> {
+  readonly "~standard": {
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+/** What a schema returns for a value. */
+export type SchemaResult<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly SchemaIssue[] };
+
+/** One reason for which a schema refuses a value. */
+export interface SchemaIssue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** The arguments of a submit. The last ones are optional if their schemas accept `undefined`. */
+export type SchemaInputs<Schemas extends readonly unknown[]> = Schemas extends readonly [
+  ...infer First,
+  Schema<infer Last, unknown>,
+]
+  ? undefined extends Last
+    ? [...SchemaInputs<First>, Last?]
+    : [...AllInputs<First>, Last]
+  : AllInputs<Schemas>;
+
+type AllInputs<Schemas extends readonly unknown[]> = {
+  -readonly [Index in keyof Schemas]: Schemas[Index] extends Schema<infer In, unknown> ? In : never;
+};
+
+/** The parameters of a function that has these schemas. */
+export type SchemaOutputs<Schemas extends readonly unknown[]> = Extract<
+  { -readonly [Index in keyof Schemas]: OutputOf<Schemas[Index]> },
+  unknown[]
+>;
+
+type OutputOf<S> = S extends Schema<unknown, infer Output> ? Output : never;
 
 /**
  * What `task` returns for a function with the setting `batch`. Each submit takes one item, and is a
@@ -71,9 +191,12 @@ export interface Task<Args extends unknown[], R> extends RemoteTask<Args, Return
  * - In `testing.eager`, the items of one `submitAll`, group or `waitTasks` share calls. Any other
  *   item runs alone, and so does a retry.
  */
-export interface BatchTask<Item, R> extends RemoteTask<[item: Item], ItemResult<Awaited<R>>> {
+export interface BatchTask<Item, R, Input = Item>
+  extends RemoteTask<[item: Input], ItemResult<Awaited<R>>> {
   /** Calls the function directly in this process, with all items. */
   (items: Item[]): R;
+  onFailure: DefineHook<[item: Item]>;
+  onCancel: DefineHook<[item: Item]>;
 }
 
 /** What a function with the setting `batch` may return. */
@@ -168,12 +291,12 @@ export interface RemoteTask<Args extends unknown[] = unknown[], R = unknown> ext
   /**
    * Creates a task, and resolves to its handle once the cluster has stored the task durably. It
    * rejects with a `TypeError` if an argument is not JSON, such as a `Date`, `Map`, `Buffer`,
-   * `bigint`, `NaN` or instance of a class.
+   * `bigint`, `NaN` or instance of a class, or if the function's `args` refuse it.
    */
   submit: (...args: Args) => Submission<TaskHandle<R>, R>;
   /**
    * Creates a task, and resolves to its result. The token needs only the `invoke` permission,
-   * unless the task is delayed or unique.
+   * unless the task is delayed, is unique or has a cost.
    */
   invoke: (...args: Args) => Promise<R>;
   /**
@@ -199,6 +322,14 @@ export interface SubmitOptions extends RequestOptions {
   unique?: string;
   /** With `unique`: gives that task these arguments, or creates a successor if it is running. */
   replace?: boolean;
+  /**
+   * With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
+   * number than the value has had cancels the older job and its children, also while they run or
+   * wait. Any other submit returns the newest job, even if that has ended. It is allowed in an
+   * outbox, but not with `replace` or `once`, or in a group, a wait or a schedule. Give an integer
+   * above `Number.MAX_SAFE_INTEGER` as a `bigint`. `status()` shows such a number rounded.
+   */
+  supersede?: number | bigint;
   /** How long `replace` can postpone a task in total. */
   delayMaxMs?: number;
   /** A name by which `TaskHandle.find` finds the task and its retries. */
@@ -212,6 +343,12 @@ export interface SubmitOptions extends RequestOptions {
   acceptUnknown?: boolean;
   /** Overrides the function's priority. */
   priority?: Priority;
+  /**
+   * What each start counts as under a rate, from 1 to 1,000,000,000. Default: 1. A number counts
+   * under the function's highest rate, which may be its own or that of a shared limit. An object
+   * names shared limits of the function, as in `{ [tokens.name]: 1800 }`.
+   */
+  cost?: number | Readonly<Record<string, number>>;
   /** Overrides the function's pool. */
   pool?: string;
   /** Overrides the function's timeout. */
@@ -274,7 +411,7 @@ export class TaskHandle<R = unknown> {
   /** The newest task that was submitted with this reference, if one is retained. */
   static find(reference: string, options?: { client?: Client }): Promise<TaskHandle | undefined>;
   readonly id: string;
-  /** Whether a submit with `unique` or `once` found this task instead of creating it. */
+  /** Whether a submit with `unique`, `once` or `supersede` found this task instead of creating it. */
   readonly existed: boolean;
   /**
    * Returns the result of the job's last try, and keeps waiting through outages of the cluster. It
@@ -309,8 +446,15 @@ export class TaskHandle<R = unknown> {
    * Runs the latest try again, and returns the retry. An unfinished try is not duplicated. With
    * `keepDue`, a task that was cancelled during its delay keeps its due time. With `fresh`, saved
    * steps run again.
+   *
+   * `args` replaces the job's arguments, and keeps its saved steps. A try that is suspended, delayed
+   * or waiting gets them in place. For a superseded job, it returns the newest job, with `existed`.
    */
-  retry(options?: { keepDue?: boolean; fresh?: boolean }): Promise<TaskHandle<R>>;
+  retry(options?: {
+    keepDue?: boolean;
+    fresh?: boolean;
+    args?: readonly unknown[];
+  }): Promise<TaskHandle<R>>;
   /**
    * Sends JSON to `waitSignal`, also before the wait. Resolves to the value of the first signal
    * with this name, or to undefined if that differs and the token may not read it.
@@ -331,12 +475,43 @@ export interface WaitOptions {
 }
 
 /**
+ * Yields the latest try of each job that matches the filter, newest first. It reads them page by
+ * page, and the token needs the permission `read`. A suspended task has the state `delayed`, and a
+ * `wait`.
+ */
+export function listTasks(
+  filter?: ListFilter,
+  options?: { client?: Client },
+): AsyncGenerator<schemas.Task, void>;
+
+/** The filter of `listTasks`. Without one, it lists all jobs of the project. */
+export interface ListFilter extends TaskFilter {
+  /** The state `delayed` includes suspended jobs. */
+  state?: NonNullable<schemas.Task["state"]> | "suspended";
+}
+
+/**
  * Deletes the finished jobs that match the filter, as `TaskHandle.delete` does. The token also
  * needs `read`. The call is not atomic, and is safe to repeat after an error.
  */
-export function deleteTasks(filter: TaskFilter, options?: { client?: Client }): Promise<Deletion>;
+export function deleteTasks(filter: TaskFilter, options?: DeleteOptions): Promise<Deletion>;
 
-/** A task must match all of these. At least one is required, and none may be undefined or empty. */
+/** The options of `deleteTasks`. */
+export interface DeleteOptions {
+  /** Cancels the unfinished jobs first. Their hooks do not run, so nothing copies their data. */
+  cancel?: boolean;
+  /**
+   * How long to wait for the jobs that cannot be deleted yet, before they are reported in `kept`.
+   * Default: 30,000 with `cancel`, and otherwise 0.
+   */
+  waitMs?: number;
+  client?: Client;
+}
+
+/**
+ * A task must match all of these, and none may be undefined or empty. `deleteTasks` requires at
+ * least one.
+ */
 export interface TaskFilter {
   /** A function, or its name. */
   function?: string | Pick<AnyTask, "name" | "prepare">;
@@ -523,7 +698,7 @@ export interface Attempt {
   /** Clamps to 0 to 100 percent, and only logs a failure. Outside a cluster it does nothing. */
   progress(percent: number, message?: string): Promise<void>;
   /**
-   * Pauses the starts under the task's shared limit, or else those of its function, for an hour at
+   * Pauses the starts under the task's shared limits, or else those of its function, for an hour at
    * most. With `onlyKey`, it pauses only the task's key. A failure is only logged. Throw the result
    * to run this task again after the same time, which uses no retry.
    */
@@ -555,10 +730,10 @@ export type RetryAfter = string | Date | { afterMs: number } | null | undefined;
 // Section: Limits
 
 /**
- * One limit for the task starts of all functions that have it as their `limit`, such as those that
+ * One limit for the task starts of all functions that have it in their `limit`, such as those that
  * call the same outside API. It applies beside each function's own limits. A worker or
  * `bessemer deploy` applies it with the functions. Without settings, it is created if it is
- * missing, and not changed.
+ * missing, and not changed. With `limit: [requests, tokens]`, a task takes both or neither.
  *
  * The test modes accept all of its calls, and ignore limits and pauses. See docs/jobs/limits.md.
  */
@@ -1091,7 +1266,7 @@ export interface CallInfo {
 
 // Section: Testing
 
-/** Runs or records jobs without a cluster. See docs/jobs/testing.md. */
+/** Runs or records jobs without a cluster, or starts a real one. See docs/jobs/testing.md. */
 export const testing: Testing;
 
 /**
@@ -1101,15 +1276,52 @@ export const testing: Testing;
  */
 export interface Testing {
   /**
-   * Runs each task inside its submit, which with `propagate` throws the last try's error. Sleeps
-   * are skipped, and `signals` has the values for `waitSignal` by name.
+   * Runs each job inside its submit, until it ends or is suspended. A suspended job continues inside
+   * the `signal` or `advance` that ends its wait. `signals` has values that every `waitSignal` gets
+   * at once, by name. With `propagate`, the call that ran a job throws its last try's error, after
+   * the job's hook has run.
+   *
+   * `result`, `invoke` and `stream` never hang. They skip the sleeps of that job and its children.
+   * Without `timeoutMs`, they also let the waits that have a timeout time out. Otherwise they throw
+   * `ResultTimeout` at once, which names the signal, and the job stays suspended.
+   *
+   * Delays, retry delays, `expiresMs`, timeouts, limits and costs are ignored. Schedules never run.
+   * Queues and manual retries need a cluster.
    */
   eager(
-    test: (calls: Submitted[]) => unknown,
+    test: (calls: Eager) => unknown,
     options?: { propagate?: boolean; signals?: Record<string, unknown> },
   ): Promise<Submitted[]>;
   /** Records the submitted tasks, and runs none. */
   record(test: (calls: Submitted[]) => unknown): Promise<Submitted[]>;
+  /**
+   * Starts an empty cluster, and `bessemer worker` with these arguments, as in
+   * `testing.worker("tasks.mjs")`. It resolves when the worker is ready. The worker has the test's
+   * environment, working directory and Node. The program is at `BESSEMER_BINARY`, or on the `PATH`.
+   *
+   * Until `stop`, the default client and child processes use that cluster, in place of any that
+   * `configure` or the environment selects. A `Client` with a `url` of its own is not changed.
+   */
+  worker(...args: string[]): Promise<TestWorker>;
+}
+
+/** What `testing.eager` passes to the test: the submitted tasks, and the clock of their waits. */
+export interface Eager extends Array<Submitted> {
+  /**
+   * Lets this much time pass for the waits. It ends the sleeps and timeouts that become due, in
+   * order, and runs their jobs. `Date.now()` does not change.
+   */
+  readonly advance: (ms: number) => Promise<void>;
+}
+
+/** A running worker and its cluster, from `testing.worker`. */
+export interface TestWorker {
+  /** Runs a `bessemer` command, as in `run("task", "list")`, and resolves to its output. */
+  readonly run: (...args: string[]) => Promise<string>;
+  /** What the worker has printed so far, including the output of its tasks. */
+  readonly output: () => string;
+  /** Stops both, and deletes the cluster's data. */
+  readonly stop: () => Promise<void>;
 }
 
 /** A task, or a group's callback, with its arguments after serialization. */
@@ -1227,6 +1439,8 @@ export class TaskFailed extends BessemerError {
   readonly errorType: string;
   /** That error's stack, with secrets masked. Empty if it is unknown. */
   readonly traceback: string;
+  /** Whether a newer job has superseded this one, or a job that started it. */
+  readonly superseded: boolean;
   /** `error`, `timed_out` or `cancelled`. Groups may report only `failed`. */
   readonly state: string;
 }

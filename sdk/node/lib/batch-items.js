@@ -3,7 +3,8 @@
 // no other outcome.
 
 const { isNativeError } = require("node:util").types;
-const { BessemerError, PermanentError } = require("./errors.js");
+const { counted } = require("./arguments.js");
+const { PermanentError, unfit } = require("./errors.js");
 const { report } = require("./runtime/bodies.cjs");
 
 /** @import { Variables } from "./context.js" */
@@ -14,14 +15,8 @@ const { report } = require("./runtime/bodies.cjs");
  */
 /** @typedef {{ result: unknown } | { error: unknown }} Outcome */
 
-/** The `prepare` of each function with `batch`, and of its copies. @type {WeakSet<Function>} */
-const batchPreparers = new WeakSet();
-
 /** Jest runs tests in a realm with another `Error`. @type {(value: unknown) => boolean} */
 const isError = (value) => value instanceof Error || isNativeError(value);
-
-/** @type {(count: number, noun: string) => string} */
-const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 
 /** @type {(name: string, count: number) => string} */
 const notOneItem = (name, count) =>
@@ -33,12 +28,9 @@ async function decodeItem(name, item) {
   try {
     const args = await item.decode();
     if (args.length === 1) return { value: args[0] };
-    return { error: new PermanentError(notOneItem(name, args.length)) };
-  } catch (cause) {
-    // A group's callback reads its argument from the cluster, which a retry may be able to do.
-    if (cause instanceof PermanentError || cause instanceof BessemerError) return { error: cause };
-    const message = `Cannot decode the item of ${name}: ${Object(cause).message}`;
-    return { error: new PermanentError(message, { cause }) };
+    return { error: unfit(notOneItem(name, args.length)) };
+  } catch (error) {
+    return { error };
   }
 }
 
@@ -118,4 +110,4 @@ function responseOf(outcomes, ids) {
   return outcomes.map((one) => ("error" in one ? { error: reports.get(one.error) } : one));
 }
 
-module.exports = { batchPreparers, entriesOf, isError, notOneItem, responseOf, runItems, unwrap };
+module.exports = { entriesOf, isError, notOneItem, responseOf, runItems, unwrap };

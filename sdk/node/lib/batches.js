@@ -2,6 +2,7 @@
 
 const { generateKey } = require("./client.js");
 const { PartlyApplied } = require("./errors.js");
+const { stringify } = require("./json.js");
 
 const ITEMS_MAX = 1000;
 /** Just under the default `request_bytes_max`. */
@@ -16,7 +17,7 @@ function split(items, extraBytes = 0) {
   let start = 0;
   let bytes = extraBytes;
   for (const [index, item] of items.entries()) {
-    const size = Buffer.byteLength(JSON.stringify(item)) + 1;
+    const size = Buffer.byteLength(stringify(item)) + 1;
     if (index > start && (index - start === ITEMS_MAX || bytes + size > BYTES_MAX)) {
       batches.push(items.slice(start, index));
       [start, bytes] = [index, extraBytes];

@@ -5,6 +5,7 @@ const { CLIENT, send, substitutes } = require("./client.js");
 const { TaskHandle, invoke, taskSubmission } = require("./handles.js");
 const { aroundSubmits, registry } = require("./hooks.js");
 const { decodeArguments } = require("./json.js");
+const { COST, costFields } = require("./limits.js");
 const { attemptTrace, placeholderParent, writeState } = require("./metadata.js");
 const operations = require("./operations.js");
 const {
@@ -23,17 +24,25 @@ const {
 /** @import * as api from "./api.js" */
 
 const REQUEST_OPTIONS = { idempotencyKey: HEADER, client: CLIENT };
+/** @type {import("./options.js").Kind} */
+const SUPERSEDE = [
+  "a safe integer of 0 or more, or a bigint below 2n ** 64n",
+  (value) =>
+    (Number.isSafeInteger(value) || typeof value === "bigint") && value >= 0 && value < 2 ** 64,
+];
 const SUBMIT_OPTIONS = {
   key: TEXT,
   delayMs: DELAY,
   expiresMs: DURATION,
   unique: NAME,
   replace: FLAG,
+  supersede: SUPERSEDE,
   delayMaxMs: DURATION,
   reference: NAME,
   once: NAME,
   acceptUnknown: FLAG,
   priority: PRIORITY,
+  cost: COST,
   pool: NAME,
   timeoutMs: DURATION,
   label: TEXT,
@@ -48,6 +57,8 @@ const NOT_INVOCABLE = [
   "expiresMs",
   "unique",
   "replace",
+  "supersede",
+  "cost",
   "delayMaxMs",
   "reference",
   "once",
@@ -55,13 +66,35 @@ const NOT_INVOCABLE = [
   "member",
 ];
 
-class Call {
-  #isTyped;
+/** @param {api.SubmitOptions} options */
+function checkSupersede({ supersede, unique, replace, once }) {
+  if (supersede === undefined) return;
+  if (!unique) {
+    throw new TypeError("Option supersede needs unique, which names what the jobs work on.");
+  }
+  if (replace || once) {
+    const other = replace ? "replace" : "once";
+    throw new TypeError(`Option supersede cannot be combined with ${other}. Omit ${other}.`);
+  }
+}
 
-  /** @param {string} code @param {string} payload @param {api.SubmitOptions} options */
-  constructor(code, payload, options, isTyped = false) {
+/** @param {string} owner @param {api.Call[]} calls */
+function refuseSupersede(owner, calls) {
+  if (calls.every((call) => call.options.supersede === undefined)) return;
+  throw new TypeError(`A call of ${owner} cannot have the option supersede. Submit it directly.`);
+}
+
+class Call {
+  #encoding;
+
+  /**
+   * @param {string} code @param {string} payload @param {api.SubmitOptions} options
+   * @param {{ isTyped: boolean, isChecked: boolean }} encoding
+   */
+  constructor(code, payload, options, encoding) {
     const { key, unique, replace, reference, once, priority, pool, label } = options;
-    this.#isTyped = isTyped;
+    checkSupersede(options);
+    this.#encoding = encoding;
     this.options = options;
     /** @type {api.schemas.NewTask} */
     this.task = {
@@ -75,6 +108,10 @@ class Call {
       priority,
       pool,
       label,
+      // Requests are written by `stringify`, which keeps all digits of a bigint.
+      supersede: /** @type {number | undefined} */ (options.supersede),
+      ...costFields(options.cost),
+      checked_arguments: encoding.isChecked || undefined,
       accept_unknown: options.acceptUnknown || undefined,
       delay_ms: options.delayMs,
       delay_max_ms: options.delayMaxMs,
@@ -102,15 +139,12 @@ class Call {
   /** @param {api.SubmitOptions} options @param {Record<string, string>} headers */
   #outgoing(options, headers) {
     const trace = options.traceparent ? options : { ...attemptTrace(), ...options };
-    const tracestate = writeState(trace.tracestate, headers, this.#isTyped) || undefined;
+    const tracestate = writeState(trace.tracestate, headers, this.#encoding.isTyped) || undefined;
     const traceparent = tracestate
       ? (trace.traceparent ?? placeholderParent())
       : options.traceparent;
-    return new Call(this.task.code, `${this.task.payload}`, {
-      ...options,
-      traceparent,
-      tracestate,
-    });
+    const { code, payload } = this.task;
+    return new Call(code, `${payload}`, { ...options, traceparent, tracestate }, this.#encoding);
   }
 
   /**
@@ -188,4 +222,4 @@ async function submitAll(given, options = {}) {
   return Call.submitting(calls, (outgoing) => submitTasks(outgoing, { ...options, client }));
 }
 
-module.exports = { Call, SUBMIT_OPTIONS, collect, submitAll };
+module.exports = { Call, SUBMIT_OPTIONS, collect, refuseSupersede, submitAll };

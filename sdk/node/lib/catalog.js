@@ -2,6 +2,7 @@
 
 const { relative } = require("node:path");
 const { fileURLToPath } = require("node:url");
+const { describeArguments } = require("./arguments.js");
 const { DEFINITION } = require("./runtime/modules.cjs");
 
 /** @typedef {{ file: string, line: number }} Location */
@@ -10,8 +11,9 @@ const { DEFINITION } = require("./runtime/modules.cjs");
  * @property {string} name
  * @property {Function} task What `task` has returned.
  * @property {Location} [at]
- * @property {import("./task.js").Settings} settings They include the SDK's defaults.
- * @property {boolean} needsArgument
+ * @property {import("./definitions.js").Settings} settings They include the SDK's defaults.
+ * @property {Record<string, string>} hooks The settings `on_failure` and `on_cancel`.
+ * @property {object} [arguments]
  */
 
 const RETRY_DELAY_MAX_MS_DEFAULT = 600_000;
@@ -37,15 +39,18 @@ class Catalog {
   entries = new Map();
 
   /**
-   * Returns undefined if the task was added before, and throws if another one has its name.
+   * Adds a task and its hooks, and returns their entries, or none if it was added before. It throws
+   * if another task has its name.
    * @param {Function} task
    * @param {Location} [fallback] The task's place, if its stack trace shows none.
+   * @returns {Entry[]}
    */
   add(task, fallback) {
-    /** @type {import("./task.js").Definition} */
-    const { name, settings: given, origin, needsArgument } = Reflect.get(task, DEFINITION);
+    /** @type {import("./definitions.js").Definition} */
+    const definition = Reflect.get(task, DEFINITION);
+    const { name, settings: given, origin } = definition;
     const other = this.entries.get(name);
-    if (other?.task === task) return undefined;
+    if (other?.task === task) return [];
     const at = locate(origin.stack) ?? fallback;
     if (other) {
       const first = other.at ? `The task at ${placeOf(other.at)}` : "Another task";
@@ -54,10 +59,20 @@ class Catalog {
     }
     const backsOff = given.retries && given.retryDelayMs === undefined;
     const settings = backsOff ? { retryDelayMaxMs: RETRY_DELAY_MAX_MS_DEFAULT, ...given } : given;
+    const kinds = Object.keys(definition.hooks);
+    const hooks = Object.fromEntries(kinds.map((kind) => [kind, `code:${name}.${kind}`]));
     /** @type {Entry} */
-    const entry = { name, task, at, settings, needsArgument };
+    const entry = { name, task, at, settings, hooks, arguments: describeArguments(definition) };
     this.entries.set(name, entry);
-    return entry;
+    return [entry, ...Object.values(definition.hooks).flatMap((hook) => this.add(hook, fallback))];
+  }
+
+  /** A function's own name takes precedence over the alias of another. @param {string} name */
+  find(name) {
+    const { entries } = this;
+    return (
+      entries.get(name) ?? [...entries.values()].find((one) => one.settings.aliases?.includes(name))
+    );
   }
 }
 

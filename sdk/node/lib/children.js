@@ -3,6 +3,7 @@
 
 const { Call } = require("./calls.js");
 const { attemptVariables } = require("./context.js");
+const { defined } = require("./definitions.js");
 const { StepError, isRejected } = require("./errors.js");
 const { contentName, create, requestsOf } = require("./group.js");
 const { GroupHandle, Wait, readMembers } = require("./handles.js");
@@ -10,6 +11,7 @@ const { GroupHandle, Wait, readMembers } = require("./handles.js");
 /** @import * as api from "./api.js" */
 /** @import { Journal } from "./journal.js" */
 /** @typedef {api.schemas.TaskGroupMember} Member */
+/** @typedef {Pick<api.Call, "task" | "options">} Child */
 
 /** The SDK of 0.5.0 named children by position, so only their number and functions are compared. */
 const POSITIONAL = /^child-\d+$/;
@@ -25,8 +27,20 @@ const sorted = (_, value) =>
     : value;
 
 /**
+ * The call of a renamed function gets the alias that its children have.
+ * @param {api.Call[]} calls @param {Member[]} saved @returns {Child[]}
+ */
+function asSubmitted(calls, saved) {
+  const codes = new Set(saved.map((one) => one.code));
+  return calls.map(({ task, options }) => {
+    const names = [task.code, ...(defined.get(task.code)?.settings.aliases ?? [])];
+    return { task: { ...task, code: names.find((name) => codes.has(name)) ?? task.code }, options };
+  });
+}
+
+/**
  * A name omits what may vary without changing the result, such as delays and headers.
- * @param {api.Call[]} calls @param {Member[]} saved
+ * @param {Child[]} calls @param {Member[]} saved
  */
 function childNames(calls, saved) {
   const given = new Set(calls.map((call) => call.options.member));
@@ -49,8 +63,9 @@ function match(name, calls, saved) {
     const count = `${children.size} call${children.size === 1 ? "" : "s"}`;
     throw new StepError(`The wait ${name} had ${count}, and now has ${calls.length}. ${REMEDY}`);
   }
-  return childNames(calls, saved).map((childName, index) => {
-    const [child, { code }] = [children.get(childName), calls[index].task];
+  const submitted = asSubmitted(calls, saved);
+  return childNames(submitted, saved).map((childName, index) => {
+    const [child, { code }] = [children.get(childName), submitted[index].task];
     children.delete(childName);
     if (child?.code === code) return child;
     const isKnown = saved.some((one) => one.code === code);
@@ -80,10 +95,11 @@ async function submitChildren(journal, name, calls) {
   if (calls.length === 0) return undefined;
   const group = `steps-${journal.run}-${journal.key(name)}`;
   const saved = await earlierChildren(group);
-  const names = childNames(calls, saved);
+  const submitted = asSubmitted(calls, saved);
+  const names = childNames(submitted, saved);
   const wanted = new Set(names);
   if (saved.some((one) => one.name && !wanted.has(one.name))) match(name, calls, saved);
-  const members = calls.map(({ task }, index) => ({ ...task, name: names[index] }));
+  const members = submitted.map(({ task }, index) => ({ ...task, name: names[index] }));
   try {
     await Call.submitting(calls, (outgoing) => create(group, requestsOf(group, members, outgoing)));
   } catch (error) {

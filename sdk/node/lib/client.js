@@ -15,7 +15,7 @@ const {
   isRejected,
 } = require("./errors.js");
 const { exchange } = require("./http.js");
-const { decode } = require("./json.js");
+const { decode, stringify } = require("./json.js");
 const { attemptTrace } = require("./metadata.js");
 const { FLAG, NAME, NAMES, between, check } = require("./options.js");
 const { Outage } = require("./outage.js");
@@ -42,6 +42,7 @@ const { imported, tasksOf, waitingForms } = require("./unregistered.js");
  * @property {string} [token] Replaces the client's.
  * @property {number} [timeoutMs] Replaces the client's.
  * @property {number} [waitMs] How long the node holds a long poll; added to the timeouts.
+ * @property {boolean} [hasDeadline] Whether the wait that a long poll belongs to has a timeout.
  * @property {{ traceparent?: string, tracestate?: string }} [trace] Replaces the attempt's.
  * @property {AbortSignal} [signal] Abandons the request.
  * @property {AbortSignal} [stop] Ends the retries, but awaits the response that is in flight.
@@ -187,14 +188,14 @@ class Client {
     const options = { ...given, idempotencyKey: given.idempotencyKey ?? generateKey() };
     const accepts = Client.waitsFor(this);
     try {
-      return await this.#retry(request, options);
+      return await this.#sendToAnyRelease(request, options);
     } catch (first) {
       let refusal = first;
       // `accept_unknown` is part of what an idempotency key identifies. It is sent only after a
       // refusal, so that a repeat finds the first submit whether or not that had to wait.
       for (const waiting of mayWait(first) ? waitingForms(request, accepts) : []) {
         try {
-          return await this.#retry(waiting, options);
+          return await this.#sendToAnyRelease(waiting, options);
         } catch (error) {
           if (mayWait(error)) refusal = error;
           // A node of 0.5.0 lacks some of the fields.
@@ -212,6 +213,25 @@ class Client {
   static waitsFor(client) {
     const { acceptUnknown = acceptsUnknownByDefault() } = /** @type {Client} */ (client).#options;
     return (name) => acceptUnknown || imported.has(name);
+  }
+
+  /**
+   * The user has not asked for `checked_arguments`. A node of 0.5.0 refuses that field, and an SDK
+   * of 0.5.0 may have used the same idempotency key without it.
+   * @type {<T>(request: Request<T>, options: SendOptions) => Promise<T>}
+   */
+  async #sendToAnyRelease(request, options) {
+    try {
+      return await this.#retry(request, options);
+    } catch (error) {
+      const mayHelp = ["RequestMalformed", "RetryKeyMismatch"].some((one) =>
+        isRejected(error, one),
+      );
+      const tasks = tasksOf(request);
+      if (!mayHelp || !tasks.some((task) => task.checked_arguments)) throw error;
+      const unchecked = tasks.map(({ checked_arguments: _, ...task }) => task);
+      return this.#retry({ ...request, body: { ...request.body, tasks: unchecked } }, options);
+    }
   }
 
   /** @type {<T>(request: Request<T>, options: SendOptions) => Promise<T>} */
@@ -356,7 +376,7 @@ class Client {
         ...(body && { "content-type": "application/json" }),
         ...(key && { "idempotency-key": key }),
       },
-      body: body instanceof Uint8Array ? body : JSON.stringify(body),
+      body: body instanceof Uint8Array ? body : stringify(body),
     };
   }
 
@@ -396,6 +416,13 @@ function configure(options) {
   defaultClient = new Client(options);
 }
 
+/** Returns the earlier one. @param {Client} client */
+function replaceDefaultClient(client) {
+  const earlier = defaultClient;
+  defaultClient = client;
+  return earlier;
+}
+
 /**
  * @template T
  * @param {api.Client | undefined} client
@@ -429,6 +456,7 @@ module.exports = {
   configure,
   generateKey,
   pause,
+  replaceDefaultClient,
   send,
   sendAsAttempt,
   substitutes,

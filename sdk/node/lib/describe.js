@@ -10,8 +10,10 @@ const { Limit } = require("./limits.js");
 const { senders } = require("./outbox/sweeper.js");
 const {
   DEFINITION,
+  aliasOf,
   findModule,
   findTasks,
+  hookTasks,
   loadModule,
   withoutExtension,
 } = require("./runtime/modules.cjs");
@@ -68,7 +70,7 @@ async function tasksOf(file) {
   }
 }
 
-/** The JSON of PutCode, and `shared_limit`. @param {import("./task.js").Settings} given */
+/** The JSON of PutCode, and `shared_limit`. @param {import("./definitions.js").Settings} given */
 function codeSettings(given) {
   const { named, shared_limit } = Limit.split(given);
   const limits = limitFields(named);
@@ -89,11 +91,14 @@ function outboxSweeper() {
 /** @param {string[]} modules */
 async function describe(modules) {
   const catalog = new Catalog();
-  /** @type {(Location & { name: string, handler: string, settings: object, arguments: object })[]} */
+  /** @type {(Location & { name: string, handler: string, settings: object, arguments?: object })[]} */
   const functions = [];
   const found = [];
+  /** The module whose import has defined each hook. @type {Map<Function, string>} */
+  const hookModules = new Map();
   for (const { base, file } of modules.map(moduleOf)) {
     found.push(...(await tasksOf(file)).map((one) => ({ ...one, base, file })));
+    for (const hook of hookTasks.values()) if (!hookModules.has(hook)) hookModules.set(hook, base);
   }
   // One module may only set up what the others need, or only declare types.
   if (found.length === 0) {
@@ -105,16 +110,17 @@ async function describe(modules) {
   for (const { base, file, key, task, isNested } of found) {
     // A direct export takes precedence, also over another task that has its name.
     if (isNested && direct.has(nameOf(task))) continue;
-    const entry = catalog.add(task, { file, line: 1 });
-    if (!entry) continue;
-    const { name, at = { file, line: 1 }, settings, needsArgument } = entry;
-    functions.push({
-      name,
-      handler: `${base}.${key}`,
-      ...at,
-      settings: codeSettings(settings),
-      arguments: { min: Number(needsArgument) },
-    });
+    for (const entry of catalog.add(task, { file, line: 1 })) {
+      const { name, at = { file, line: 1 }, settings, hooks } = entry;
+      const hookModule = hookModules.get(entry.task) ?? base;
+      functions.push({
+        name,
+        handler: entry.task === task ? `${base}.${key}` : `${hookModule}.${aliasOf(entry.task)}`,
+        ...at,
+        settings: { ...codeSettings(settings), ...hooks },
+        arguments: entry.arguments,
+      });
+    }
   }
   const path = join(__dirname, "..");
   const { version } = JSON.parse(readFileSync(join(path, "package.json"), "utf8"));

@@ -40,6 +40,7 @@ class PartlyApplied extends BessemerError {
 class TaskFailed extends BessemerError {
   errorType = "";
   traceback = "";
+  superseded = false;
 
   /** @param {string} taskId @param {string} state @param {string} [detail] @param {string} [code] */
   constructor(taskId, state, detail, code) {
@@ -100,6 +101,9 @@ withCause(WaitTimeout.prototype, "wait_timed_out");
 withCause(TaskFailed.prototype, "child_failed");
 withCause(GroupFailed.prototype, "child_failed");
 
+/** The cluster decides whether such a task fails or waits. @param {string} message */
+const unfit = (message) => withCause(new PermanentError(message), "unfit");
+
 /** @type {(error: unknown, code: string) => boolean} */
 const isRejected = (error, code) => error instanceof Rejected && error.code === code;
 
@@ -120,5 +124,6 @@ module.exports = {
   Unavailable,
   WaitTimeout,
   isRejected,
+  unfit,
   withCause,
 };

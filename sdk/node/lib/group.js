@@ -2,16 +2,16 @@
 // Invariant: a repeated submit, also by another run of the same task, creates only what is missing.
 
 const { randomUUID } = require("node:crypto");
-const { batchPreparers } = require("./batch-items.js");
 const { split } = require("./batches.js");
 const { CLIENT, send } = require("./client.js");
 const { requestingAttempt } = require("./context.js");
+const { callbackPreparers } = require("./definitions.js");
 const { contentHash, withDerivedName } = require("./group-names.js");
 const { GroupHandle, submission } = require("./handles.js");
 const { attemptTrace, placeholderParent } = require("./metadata.js");
 const operations = require("./operations.js");
 const { NAME, check, expect } = require("./options.js");
-const { Call, collect } = require("./calls.js");
+const { Call, collect, refuseSupersede } = require("./calls.js");
 
 /** @import * as api from "./api.js" */
 /** @typedef {api.schemas.NewTaskGroupMember} Member */
@@ -90,14 +90,7 @@ async function create(name, requests, client) {
 /** @type {(next: api.RemoteTask<any>, args: unknown[], client?: api.Client) => api.Call} */
 function prepareCallback(next, args, client) {
   expect("A group's callback", next, ["a task function", (value) => Boolean(value?.prepare)]);
-  if (batchPreparers.has(next.prepare)) {
-    throw new TypeError(
-      `${next.name} has the setting batch, so it cannot be a group's callback. Submit it from one.`,
-    );
-  }
-  // With a placeholder for the results, an error names the right parameter.
-  next.prepare([], ...args);
-  const call = next.prepare(...args);
+  const call = (callbackPreparers.get(next.prepare) ?? next.prepare)(...args);
   for (const [option, value] of Object.entries(call.options)) {
     if (option !== "pool" && value !== client) {
       throw new TypeError(`A group's callback cannot have the option ${option}, only pool.`);
@@ -153,6 +146,7 @@ function build(calls, options, callback) {
 function group(given, options = {}) {
   check("group", options, { name: NAME, client: CLIENT });
   const { calls, client } = collect("group", given, options.client);
+  refuseSupersede("group", calls);
   return build(calls, { ...options, client });
 }
 

@@ -1,7 +1,9 @@
 // Submitted tasks and groups: their status and results.
 
+const { fitsAtSubmit } = require("./arguments.js");
 const { CLIENT, Client, pause, send } = require("./client.js");
 const { unpack } = require("./codec.js");
+const { findDefinition } = require("./definitions.js");
 const {
   BessemerError,
   GroupFailed,
@@ -10,10 +12,10 @@ const {
   Unavailable,
   isRejected,
 } = require("./errors.js");
-const { decode, decodeField, expectJson } = require("./json.js");
+const { decode, decodeField, encodeArguments, expectJson } = require("./json.js");
 const { isMarked } = require("./metadata.js");
 const operations = require("./operations.js");
-const { DURATION, FLAG, NAME, SIGNAL, check, expect } = require("./options.js");
+const { ARRAY, DURATION, FLAG, NAME, SIGNAL, check, expect } = require("./options.js");
 const { STREAM_OPTIONS, createStreamUrl, readStream } = require("./stream-reader.js");
 
 /** @import * as api from "./api.js" */
@@ -26,6 +28,7 @@ const REPEAT_MS = 200;
 const ERRORS_READ_MAX = 100;
 /** The id that an outbox gives a task before the cluster has it. */
 const EARLY_ID = /^ea[0-9a-f]{22}$/;
+const RETRY_OPTIONS = { keepDue: FLAG, fresh: FLAG, args: ARRAY };
 
 /** Reads under one deadline, across long polls and outages. */
 class Wait {
@@ -52,7 +55,7 @@ class Wait {
   sendOptions(waitMs) {
     const spareMs = Math.max(0, this.deadline - performance.now() - waitMs);
     const timeoutMs = spareMs < POLL_MS_MAX ? spareMs + GRACE_MS : undefined;
-    return { waitMs, timeoutMs, signal: this.signal };
+    return { waitMs, timeoutMs, signal: this.signal, hasDeadline: this.deadline < Infinity };
   }
 
   /**
@@ -100,8 +103,12 @@ async function latestTry(id, get) {
 }
 
 /** @type {(failure: TaskFailed, task: api.schemas.Task) => TaskFailed} */
-const withError = (failure, { error }) =>
-  Object.assign(failure, { errorType: error?.type ?? "", traceback: error?.traceback ?? "" });
+const withError = (failure, { error, superseded = false }) =>
+  Object.assign(failure, {
+    errorType: error?.type ?? "",
+    traceback: error?.traceback ?? "",
+    superseded,
+  });
 
 /**
  * Adds the tracebacks to the failures among `results`, if the token may read their tasks.
@@ -133,7 +140,7 @@ async function taskResult(wait, first) {
 
 /** Submits and waits in one request. @param {api.Call} call @param {api.WaitOptions} [options] */
 async function invoke({ task, options: { client, idempotencyKey } }, options) {
-  const { code, payload, ...query } = task;
+  const { code, payload, checked_arguments: _, ...query } = task;
   const wait = new Wait(`a task of ${code}`, client, options);
   const waitMs = wait.pollMs();
   const body = new TextEncoder().encode(payload ?? "");
@@ -211,6 +218,17 @@ async function readJournal(id, read) {
   return { ...page, steps };
 }
 
+/**
+ * The payload for a retry with other arguments. The task keeps the codec that it was submitted with.
+ * @param {api.schemas.Task} task @param {readonly unknown[]} args
+ */
+function editedPayload({ code, tracestate }, args) {
+  const definition = findDefinition(code);
+  const payload = encodeArguments(code, definition?.parameters ?? [], args, isMarked(tracestate));
+  if (definition) fitsAtSubmit(definition, payload, args.length);
+  return payload;
+}
+
 class TaskHandle {
   #client;
   existed = false;
@@ -271,14 +289,15 @@ class TaskHandle {
     return (await readJournal(this.id, (request) => send(this.#client, request))).steps;
   }
 
-  /** @param {{ keepDue?: boolean, fresh?: boolean }} options */
+  /** @param {{ keepDue?: boolean, fresh?: boolean, args?: readonly unknown[] }} options */
   async retry(options = {}) {
-    const { keepDue, fresh } = check("retry", options, { keepDue: FLAG, fresh: FLAG });
-    const body = { keep_due: keepDue || undefined, fresh: fresh || undefined };
+    const { keepDue, fresh, args } = check("retry", options, RETRY_OPTIONS);
     const task = await this.#newest();
-    // The cluster decides whether an unfinished try can start fresh.
+    const payload = args && editedPayload(task, args);
+    const body = { keep_due: keepDue || undefined, fresh: fresh || undefined, payload };
+    // The cluster decides whether an unfinished try can start fresh, or be edited.
     const { id, existed = false } =
-      hasEnded(task) || fresh
+      hasEnded(task) || fresh || args
         ? await send(this.#client, operations.retryTask(task.id, body))
         : { id: task.id, existed: true };
     return Object.assign(new TaskHandle(id, { client: this.#client }), { existed });

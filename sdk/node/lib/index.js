@@ -4,7 +4,6 @@
 const { submitAll } = require("./calls.js");
 const { Client, configure } = require("./client.js");
 const { TypedValue, registerType } = require("./codec.js");
-const { deleteTasks } = require("./deletion.js");
 const { current } = require("./worker.js");
 const {
   BessemerError,
@@ -27,6 +26,7 @@ const { group } = require("./group.js");
 const { GroupHandle, TaskHandle } = require("./handles.js");
 const { hooks } = require("./hooks.js");
 const { Limit } = require("./limits.js");
+const { deleteTasks, listTasks } = require("./listing.js");
 const { Outbox } = require("./outbox/outbox.js");
 const { Queue } = require("./queue.js");
 const { Schedule } = require("./schedule.js");
@@ -66,6 +66,7 @@ module.exports = {
   deleteTasks,
   group,
   hooks,
+  listTasks,
   registerType,
   remote,
   serve,

@@ -1,5 +1,6 @@
 // Arguments and messages as JSON. A value that would not arrive unchanged is refused.
 
+const { randomUUID } = require("node:crypto");
 const { isPacked, pack, unpack } = require("./codec.js");
 const { PermanentError } = require("./errors.js");
 const { parseJson } = require("./runtime/bodies.cjs");
@@ -53,9 +54,15 @@ function parameterNames(run) {
   return (single ?? list ?? "").split(",").map((text) => /^\s*([\w$]+)/.exec(text)?.[1]);
 }
 
-/** @type {(code: string, names: (string | undefined)[], given: unknown[], isTyped: boolean) => string} */
+/** Last arguments that are undefined are left out. @param {readonly unknown[]} args */
+const countArguments = (args) => args.findLastIndex((value) => value !== undefined) + 1;
+
+/**
+ * @param {string} code @param {(string | undefined)[]} names @param {readonly unknown[]} given
+ * @param {boolean} isTyped
+ */
 function encodeArguments(code, names, given, isTyped) {
-  const args = given.slice(0, given.findLastIndex((value) => value !== undefined) + 1);
+  const args = given.slice(0, countArguments(given));
   const packed = pack([args, {}], isTyped);
   for (const [index, value] of packed.value[0].entries()) {
     expectJson(
@@ -104,11 +111,23 @@ function decode(data, parse = parseJson) {
   }
 }
 
+/** As `JSON.stringify`, but it writes a bigint as a number. @param {unknown} value */
+function stringify(value) {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    const mark = randomUUID();
+    const marked = JSON.stringify(value, (_, one) => (typeof one === "bigint" ? mark + one : one));
+    return marked.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1");
+  }
+}
+
 /** Decodes a `bytes` field of the API. @type {(text?: string, base64?: string) => any} */
 const decodeField = (text, base64) =>
   base64 ? Buffer.from(base64, "base64") : decode(text ?? "null");
 
 module.exports = {
+  countArguments,
   decode,
   decodeArguments,
   decodeField,
@@ -116,4 +135,5 @@ module.exports = {
   expectJson,
   isJson,
   parameterNames,
+  stringify,
 };

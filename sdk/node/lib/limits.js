@@ -6,6 +6,7 @@ const { NAME, between, check, expect } = require("./options.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Request } from "./client.js" */
+/** @import { Settings } from "./definitions.js" */
 /** @import { Kind } from "./options.js" */
 
 /** The API reads 0 as "no limit" instead of "no task". */
@@ -30,9 +31,52 @@ const LIMIT_OPTIONS = {
   client: CLIENT,
 };
 const KEY_VALUES = { concurrency: POSITIVE, rate: RATE, burst: POSITIVE };
+const LIMITS_MAX = 4;
+const AMOUNT = between(1, 1_000_000_000);
+/** @param {unknown} value */
+const isLimit = (value) => value instanceof Limit || LIMIT_NAME[1](value) || value === "none";
+/** @type {Kind} */
+const LIMITS = [
+  `a Limit or its name, or an array of 1 to ${LIMITS_MAX} different ones`,
+  (value) => {
+    const all = [value].flat();
+    const isCounted = all.length > 0 && all.length <= LIMITS_MAX;
+    return isCounted && all.every(isLimit) && new Set(all.map(nameOf)).size === all.length;
+  },
+];
+/** @type {Kind} */
+const COST = [
+  `${AMOUNT[0]}, or an object with such integers for 1 to ${LIMITS_MAX} names of limits`,
+  (value) => {
+    if (typeof value !== "object") return AMOUNT[1](value);
+    const entries = Array.isArray(value) ? [] : Object.entries(value ?? {});
+    const isCounted = entries.length > 0 && entries.length <= LIMITS_MAX;
+    return isCounted && entries.every(([name, amount]) => LIMIT_NAME[1](name) && AMOUNT[1](amount));
+  },
+];
 const BACKOFF_MS_DEFAULT = 5000;
 const BACKOFF_MS_MAX = 3_600_000;
 const BACKOFF_TIMEOUT_MS = 10_000;
+
+/** @param {string | api.Limit} limit */
+const nameOf = (limit) => (typeof limit === "string" ? limit : limit.name);
+
+/** The fields of a task for its option `cost`. @param {api.SubmitOptions["cost"]} cost */
+const costFields = (cost) => (typeof cost === "object" ? { limit_costs: { ...cost } } : { cost });
+
+/**
+ * The cluster would ignore the cost for a limit that the function lacks.
+ * @param {string} name @param {Settings} settings @param {api.SubmitOptions["cost"]} cost
+ */
+function checkCost(name, { limit = [] }, cost) {
+  const names = [limit].flat().map(nameOf);
+  const unknown = Object.keys(typeof cost === "object" ? cost : {}).find(
+    (one) => !names.includes(one),
+  );
+  if (!unknown) return;
+  const remedy = names.length > 0 ? `Use ${names.join(" or ")}` : "Add it to the setting limit";
+  throw new TypeError(`Option cost names the limit ${unknown}, which ${name} lacks. ${remedy}.`);
+}
 
 /**
  * @param {api.Client | undefined} client
@@ -85,13 +129,18 @@ class Limit {
   }
 
   /**
-   * Replaces a function's `Limit` by its name, and returns its declaration as `shared_limit`.
-   * @param {api.TaskSettings | api.BatchSettings} settings
+   * Replaces each `Limit` of a function by its name, and returns the declarations as `shared_limit`.
+   * For an array, that is an array too, with null for a name.
+   * @param {Settings} settings
    */
   static split(settings) {
     const { limit } = settings;
-    if (!(limit instanceof Limit)) return { named: settings };
-    return { named: { ...settings, limit: limit.name }, shared_limit: limit.#declaration };
+    if (limit instanceof Limit) {
+      return { named: { ...settings, limit: limit.name }, shared_limit: limit.#declaration };
+    }
+    if (!Array.isArray(limit)) return { named: settings };
+    const shared_limit = limit.map((one) => (one instanceof Limit ? one.#declaration : null));
+    return { named: { ...settings, limit: limit.map(nameOf) }, shared_limit };
   }
 }
 
@@ -130,4 +179,13 @@ async function reportBackOff(taskId, ms, onlyKey) {
   }
 }
 
-module.exports = { Limit, keyControls, millisecondsOf, reportBackOff };
+module.exports = {
+  COST,
+  LIMITS,
+  Limit,
+  checkCost,
+  costFields,
+  keyControls,
+  millisecondsOf,
+  reportBackOff,
+};

@@ -38,6 +38,8 @@ const FUNCTION = ["a function", (value) => typeof value === "function"];
 /** @type {Kind} */
 const OBJECT = ["an object", (value) => typeof value === "object" && value !== null];
 /** @type {Kind} */
+const ARRAY = ["an array", Array.isArray];
+/** @type {Kind} */
 const ITERABLE = ["an array or iterable", (value) => OBJECT[1](value) && Symbol.iterator in value];
 /** @type {Kind} */
 const SIGNAL = ["an AbortSignal", (value) => typeof value?.aborted === "boolean"];
@@ -71,6 +73,7 @@ function check(owner, options, kinds) {
 }
 
 module.exports = {
+  ARRAY,
   COUNT,
   DELAY,
   DURATION,

@@ -4,8 +4,8 @@
 
 const { setTimeout } = require("node:timers/promises");
 const { attemptVariables, isWorker } = require("./context.js");
+const { findDefinition } = require("./definitions.js");
 const { Unavailable, isRejected } = require("./errors.js");
-const { defined } = require("./task.js");
 
 /** @typedef {() => Promise<unknown>} Change */
 
@@ -17,7 +17,9 @@ const waiting = new Map();
 
 /** @param {string} code */
 const willRegister = (code) =>
-  (isWorker() || Boolean(process.env.BESSEMER_ATTACH)) && defined.has(code) && !attemptVariables();
+  (isWorker() || Boolean(process.env.BESSEMER_ATTACH)) &&
+  findDefinition(code) &&
+  !attemptVariables();
 
 /** @param {Change} change @param {number} deadline */
 async function repeat(change, deadline) {

@@ -9,7 +9,7 @@ const { CLIENT, send } = require("./client.js");
 const { Rejected, isRejected } = require("./errors.js");
 const operations = require("./operations.js");
 const { COUNT, DURATION, NAME, check, expect, oneOf } = require("./options.js");
-const { collect } = require("./calls.js");
+const { collect, refuseSupersede } = require("./calls.js");
 const postponed = require("./postponed.js");
 const releases = require("./releases.js");
 
@@ -55,7 +55,9 @@ function definition(schedule) {
   const { task, every_ms, cron, time_zone, end_at_ms, runs_max, overlap, catch_up } = schedule;
   const start = schedule.requested_start_at_ms ?? schedule.start_at_ms;
   const timing = { start, every_ms, cron, time_zone, end_at_ms, runs_max, overlap, catch_up };
-  const fields = Object.entries({ ...task, ...timing }).filter(
+  // The cluster lists the costs in any order.
+  const limit_costs = task.limit_costs && digest(task.limit_costs);
+  const fields = Object.entries({ ...task, limit_costs, ...timing }).filter(
     ([name, value]) => !UNSTORED.includes(name) && ![undefined, "", DEFAULTS[name]].includes(value),
   );
   return Object.fromEntries(fields);
@@ -107,9 +109,11 @@ class Schedule {
     if ((timing.everyMs ?? timing.cron ?? timing.startAt) === undefined) {
       throw new TypeError("A schedule needs everyMs, cron or startAt.");
     }
+    refuseSupersede("a schedule", [call]);
     const body = {
       name: this.name,
-      task: call.task,
+      // A schedule outlives releases, and its unfit tasks must not pile up.
+      task: { ...call.task, checked_arguments: undefined },
       every_ms: timing.everyMs,
       cron: timing.cron,
       time_zone: timing.timeZone,

@@ -66,11 +66,11 @@ function manifestSettings(given) {
 
 /** @param {Catalog} catalog @param {number} [concurrency] */
 function hello({ entries }, concurrency) {
-  const functions = [...entries.values()].map(({ name, at, settings, needsArgument }) => ({
-    name,
-    ...at,
-    settings: manifestSettings(settings),
-    arguments: { min: Number(needsArgument) },
+  const functions = [...entries.values()].map((entry) => ({
+    name: entry.name,
+    ...entry.at,
+    settings: { ...manifestSettings(entry.settings), ...entry.hooks },
+    arguments: entry.arguments,
   }));
   return JSON.stringify({ functions, concurrency, features: FEATURES });
 }
@@ -107,7 +107,7 @@ async function runTask(session, catalog, task, body) {
   /** @type {[kind: string, body: string | Uint8Array]} */
   let answer;
   try {
-    const entry = catalog.entries.get(meta.function);
+    const entry = catalog.find(meta.function);
     if (!entry) throw new Error(`This process does not serve a function ${meta.function}.`);
     exportVariables(meta.variables, meta.exported ?? [], true);
     if (!task.isShared) deadline[0] = meta.deadline_ms;

@@ -10,6 +10,8 @@ export interface TaskSettings {
   retryOn?: readonly { prototype: Error }[];
   /** Aborts `current().signal` with a SoftTimeout after this time. It must be below timeoutMs. */
   softTimeoutMs?: number;
+  /** See `SchemaSettings`. */
+  args?: never;
   /** Retries of a failed task. From 0 to 100. Default: only Retry causes a retry. */
   retries?: number;
   /** Delay before a retry. In milliseconds. Without retryDelayMaxMs, it is fixed. Default:
@@ -57,7 +59,7 @@ export interface TaskSettings {
   keyBurst?: number;
   /** Shared limit that applies beside the function's own limits. Give a Limit, or the name of
    * one. Default: none. */
-  limit?: string | Limit;
+  limit?: string | Limit | readonly (string | Limit)[];
   /** Unfinished tasks at which submits are refused. At least 1. Default: only the project's
    * quota applies. */
   maxUnfinished?: number;

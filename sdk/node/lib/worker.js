@@ -1,7 +1,8 @@
-// Runs a task function inside a worker: turns the loader's event into arguments.
+// Runs a task function inside a worker: calls it for an event, and reports its outcome.
 
+const { fitAtCall } = require("./arguments.js");
 const { entriesOf, isError, responseOf, runItems, unwrap } = require("./batch-items.js");
-const { isPacked, unpack } = require("./codec.js");
+const { isPacked } = require("./codec.js");
 const {
   hosts,
   isAttached,
@@ -12,10 +13,10 @@ const {
 } = require("./context.js");
 const { boundEmit, finishStream } = require("./emit.js");
 const { PermanentError, Retry, SoftTimeout, isRejected, withCause } = require("./errors.js");
-const { memberResults } = require("./handles.js");
+const { argumentsOf } = require("./event.js");
 const { around, registry, start } = require("./hooks.js");
 const { Journal, SUSPENDED, journals } = require("./journal.js");
-const { decode, decodeArguments } = require("./json.js");
+const { decode } = require("./json.js");
 const { millisecondsOf, reportBackOff } = require("./limits.js");
 const { attemptTrace, isMarked, readHeaders } = require("./metadata.js");
 const { FLAG, check } = require("./options.js");
@@ -26,7 +27,7 @@ const { streamOwners } = require("./stream-writer.js");
 
 /** @import { Item, Outcome } from "./batch-items.js" */
 /** @import { Variables } from "./context.js" */
-/** @import { Definition } from "./task.js" */
+/** @import { Definition } from "./definitions.js" */
 /**
  * @typedef {object} SqsRecord
  * @property {string} messageId
@@ -46,31 +47,6 @@ const batches = new WeakMap();
 /** @param {any} value */
 const isLambdaContext = (value) =>
   typeof value?.getRemainingTimeInMillis === "function" && Boolean(value.clientContext?.custom);
-
-/** @type {(definition: Definition, event: any, variables: Variables) => Promise<unknown[]>} */
-async function argumentsOf(
-  { needsArgument },
-  event,
-  { TASK_GROUP: group, TRACESTATE, SCHEDULE_ID },
-) {
-  if (group && event?.group === group && "total" in event && "results_dropped" in event) {
-    const extra = event.payload ? decodeArguments(decode(event.payload), true) : [];
-    return [await memberResults(group), ...extra];
-  }
-  // An empty payload arrives as `{}`, or as the scheduled event. It must not replace a default.
-  const isEmpty = event?.constructor === Object && Object.keys(event).length === 0;
-  const isScheduled = event?.["detail-type"] === "Scheduled Event";
-  if (isScheduled && needsArgument) {
-    throw new PermanentError(
-      "The function takes an argument. Give the schedule a payload, or the parameter a default.",
-    );
-  }
-  if (!needsArgument && (isEmpty || isScheduled)) return [];
-  // In a chain, the event is a result, and the marker is inherited.
-  if (isMarked(TRACESTATE) && isPacked(event)) return [unpack(event)];
-  // A schedule cannot carry the marker, but its payload is never a stranger's.
-  return decodeArguments(event, isMarked(TRACESTATE) || Boolean(SCHEDULE_ID));
-}
 
 /**
  * Returns the error to report for one that the function has thrown, or has returned for an item.
@@ -246,6 +222,9 @@ const bodyOf = ({ body, messageAttributes }) =>
     ? Buffer.from(body, "base64")
     : decode(body);
 
+/** @param {Definition} definition @param {SqsRecord} record */
+const messageArguments = (definition, record) => fitAtCall(definition, [bodyOf(record)], false);
+
 /**
  * Logs the error, and returns its entry of `batchItemFailures`.
  * @param {SqsRecord} record
@@ -272,7 +251,7 @@ async function handleMessages(definition, records, variables) {
   /** @param {SqsRecord} record */
   const handle = (record) => {
     const own = messageVariables(record, variables);
-    return runAttempt(own, () => call(definition, [bodyOf(record)], own));
+    return runAttempt(own, () => call(definition, messageArguments(definition, record), own));
   };
   if (records.length === 1) return handle(records[0]);
   const batchItemFailures = [];
@@ -291,7 +270,7 @@ async function handleMessages(definition, records, variables) {
 async function handleMessageBatch(definition, records, variables) {
   const items = records.map((record) => ({
     variables: messageVariables(record, variables),
-    decode: () => [bodyOf(record)],
+    decode: () => messageArguments(definition, record),
   }));
   const outcomes = await callBatch(definition, items, items[0].variables);
   if (records.length === 1) return unwrap(outcomes[0]);
@@ -327,7 +306,7 @@ async function dispatch(definition, event, variables) {
   }
   await start();
   const { batch } = definition.settings;
-  if (event?.Records?.[0]?.eventSource === "aws:sqs") {
+  if (!definition.job && event?.Records?.[0]?.eventSource === "aws:sqs") {
     return (batch ? handleMessageBatch : handleMessages)(definition, event.Records, variables);
   }
   if (batch) return unwrap((await handleBatch(definition, [{ event, variables }], variables))[0]);

@@ -139,7 +139,7 @@ test("a step that failed can be tried again, and its value is decoded", async ()
   await eager(run, { codec: "typed", retries: 0 });
 });
 
-test("eager mode skips sleeps, supplies signals and runs children", async () => {
+test("a wait for the result skips sleeps, supplies signals and runs children", async () => {
   const child = task("child", (number) => step("own", () => number * 2));
   const run = async () => [
     await sleep("year", 365 * 86_400_000).then(() => "slept"),
@@ -187,7 +187,6 @@ for (const [message, run] of [
   [/inside the step a/, () => step("a", () => sleep("b", 1))],
   [/366 days/, () => sleep("a", 1e12)],
   [/No step is running/, stepKey],
-  [/Nothing sends the signal/, () => waitSignal("a")],
 ]) {
   test(`fails without a retry: ${message.source}`, () =>
     assert.rejects(eager(run), { name: "StepError", message, bessemerRetry: false }));

@@ -6,6 +6,7 @@ import {
   deleteTasks,
   group,
   Limit,
+  listTasks,
   Outbox,
   Queue,
   remote,
@@ -15,6 +16,7 @@ import {
   submitAll,
   TaskFailed,
   task,
+  testing,
   waitSignal,
   waitTasks,
 } from "bessemer";
@@ -127,7 +129,47 @@ for await (const event of (await outbox.submit(pool, count.prepare())).stream())
   typeOf(event).is<api.StreamEvent>(true);
 }
 typeOf(await (await count.submit()).streamUrl({ ttlMs: 60_000 })).is<string>(true);
+const tokens = new Limit("tokens", { rate: "9000/m" });
+const priced = task("priced", { limit: [stripe, tokens, "other"], aliases: ["old"] }, () => 1);
+priced.options({ cost: 18, unique: "a", supersede: 2n ** 60n }).options({ cost: { tokens: 18 } });
+notify.onFailure((error, id, text) => {
+  typeOf([error.superseded, id, text] as const).is<readonly [boolean, number, string | undefined]>(
+    true,
+  );
+});
+embed.onCancel({ retries: 5 }, (_, text) => typeOf(text).is<string>(true));
+declare const isoDate: api.Schema<string, Date>;
+declare const language: api.Schema<string | undefined, string>;
+const remind = task("remind", { args: [isoDate, language], retries: 1 }, (at, text) => {
+  typeOf([at, text] as const).is<readonly [Date, string]>(true);
+  return at.getTime();
+});
+typeOf(await remind.invoke("2030-01-01")).is<number>(true);
+typeOf(await remind.invoke("2030-01-01", "en")).is<number>(true);
+typeOf(remind(new Date(), "en")).is<number>(true);
+remind.onCancel((_, at) => typeOf(at).is<Date>(true));
+const years = task("years", { batch: 9, args: [isoDate] }, (all) => all.map((at) => at.getDay()));
+typeOf(await years.invoke("2030-01-01")).is<number>(true);
+await serve([remind, years]);
+for await (const found of listTasks({ function: remind, state: "suspended" })) {
+  typeOf(found).is<api.schemas.Task>(true);
+}
+await deleteTasks({ key: "acme" }, { cancel: true, waitMs: 1000 });
+await testing.eager(({ advance }) => advance(1000));
+typeOf(await (await testing.worker("tasks.mjs")).run("task", "list")).is<string>(true);
 
+// @ts-expect-error: a submit takes the schema's input
+remind.submit(new Date());
+// @ts-expect-error: the first argument is required
+remind.submit();
+// @ts-expect-error: the function gets the schema's output
+task("text", { args: [isoDate] }, (at: string) => at);
+// @ts-expect-error: a hook gets the job's arguments
+notify.onCancel((_, id: string) => id);
+// @ts-expect-error: a hook is no batch
+notify.onCancel({ batch: 9 }, () => {});
+// @ts-expect-error: a remote function has no hooks here
+remote("other").onFailure(() => {});
 // @ts-expect-error: a submit takes one item
 embed.submit(["a"]);
 // @ts-expect-error: a direct call takes the array

@@ -2,7 +2,9 @@
 // Invariant: whatever a row contains, `decodeRow` returns only submits of tasks and groups, because
 // its sender may have more rights than its writer.
 
+const { stringify } = require("../json.js");
 const { HEADER, NAME, OBJECT } = require("../options.js");
+const { parseJson } = require("../runtime/bodies.cjs");
 const { tasksOf } = require("../unregistered.js");
 
 /** @import * as api from "../api.js" */
@@ -10,14 +12,19 @@ const { tasksOf } = require("../unregistered.js");
 /** @typedef {Record<string, any>} Json */
 /** @typedef {{ request: Request<unknown>, trace: { traceparent?: string, tracestate?: string } }} Traced */
 
-/** Only a row with an inherited key or an early id has version 2, which 0.5.0 leaves alone. */
 const VERSIONS = [1, 2];
+/** A row with one of these or an inherited key has version 2, which 0.5.0 leaves alone. */
+const VERSION_2_FIELDS = ["early_id", "supersede", "cost", "limit_costs", "checked_arguments"];
 const KEY_PREFIX = "bessemer-outbox:";
 const COMMON_FIELDS = [
   ...["code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"],
   ...["traceparent", "tracestate", "accept_unknown", "inherited_key"],
+  ...["cost", "limit_costs", "checked_arguments"],
 ];
-const TASK_FIELDS = [...COMMON_FIELDS, "expires_ms", "unique", "once", "reference", "early_id"];
+const TASK_FIELDS = [
+  ...COMMON_FIELDS,
+  ...["expires_ms", "unique", "supersede", "once", "reference", "early_id"],
+];
 const MEMBER_FIELDS = [...COMMON_FIELDS, "name"];
 const GROUP_FIELDS = [
   ...["name", "tasks", "seal"],
@@ -39,7 +46,7 @@ const withInheritedKey = (body, key) => ({
 
 /** @param {Traced[]} requests @param {string} [key] */
 const encodeBody = (requests, key) =>
-  JSON.stringify({
+  stringify({
     requests: requests.map(({ request: { path, body }, trace }) => ({
       path: escapeReserved(path.slice(1)),
       body: key ? withInheritedKey(Object(body), key) : body,
@@ -50,8 +57,10 @@ const encodeBody = (requests, key) =>
 /** @param {Traced[]} requests @param {string} [key] That of the task that writes the row. */
 function encodeRow(requests, key) {
   const body = encodeBody(requests, key);
-  const hasEarlyId = requests.some(({ request }) => tasksOf(request).some((one) => one.early_id));
-  return { body, version: hasEarlyId || (key && body !== encodeBody(requests)) ? 2 : 1 };
+  const hasNewField = requests
+    .flatMap(({ request }) => tasksOf(request))
+    .some((task) => VERSION_2_FIELDS.some((field) => task[field] !== undefined));
+  return { body, version: hasNewField || (key && body !== encodeBody(requests)) ? 2 : 1 };
 }
 
 /** Returns a copy without absent values. @type {(what: string, value: any, allowed: string[]) => Json} */
@@ -105,7 +114,7 @@ function checkRequest({ path, body }, first) {
  */
 function decodeRow({ id, body }) {
   if (!/^[0-9a-f]{32}$/.test(id)) throw new Error("its id is not 32 hexadecimal digits");
-  const { requests } = only("the body", JSON.parse(body), ["requests"]);
+  const { requests } = only("the body", parseJson(body), ["requests"]);
   if (!Array.isArray(requests) || requests.length === 0) throw new Error("it has no requests");
   return requests.map((one, index) => {
     const stored = only("a request", one, ["path", "body", "trace"]);

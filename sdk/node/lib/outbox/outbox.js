@@ -29,7 +29,7 @@ const { MIGRATION, Table } = require("./table.js");
 const LIST_ROWS_DEFAULT = 100;
 const ANY_ORDER = "Rows are sent in any order, so a late row could overwrite newer arguments";
 const UNSAFE = {
-  replace: ANY_ORDER,
+  replace: `${ANY_ORDER}. Use supersede, with which the highest number wins`,
   delayMaxMs: ANY_ORDER,
   idempotencyKey: "The row's id is the key. Use once or unique to merge separate submits",
   client: "Give the client to the Outbox instead",

@@ -8,6 +8,14 @@ const { isProxy } = require("node:util").types;
 
 /** The property of a task function that has its definition, in every copy of the SDK. */
 const DEFINITION = Symbol.for("bessemer.definition");
+const HOOKS = Symbol.for("bessemer.hooks");
+/**
+ * The tasks of `onFailure` and `onCancel` by name, from every copy of the SDK. No export leads to
+ * one, because a module other than that of its job may define it.
+ * @type {Map<string, Function>}
+ */
+const hookTasks = Reflect.get(globalThis, HOOKS) ?? new Map();
+Reflect.set(globalThis, HOOKS, hookTasks);
 const SOURCE_EXTENSIONS = [".js", ".mjs", ".cjs", ".ts", ".mts", ".cts"];
 /** The first match counts. Deployed handlers depend on this order, so add only at its end. */
 const ENDINGS = [
@@ -140,15 +148,18 @@ function findExport(namespace, key) {
   const pick = (/** @type {any} */ from) => key.split(".").reduce((at, part) => at?.[part], from);
   return (
     [namespace, namespace.default].map(pick).find((found) => typeof found === "function") ??
+    [...hookTasks.values()].find((task) => aliasOf(task) === key) ??
     findTasks(namespace).find(({ task }) => aliasOf(task) === key)?.task
   );
 }
 
 module.exports = {
   DEFINITION,
+  aliasOf,
   findExport,
   findModule,
   findTasks,
+  hookTasks,
   isTask,
   loadModule,
   withoutExtension,

@@ -1,0 +1,84 @@
+// Decides whether a submit in a test mode creates a job, by `unique`, `once` and `supersede`.
+
+const { findDefinition } = require("../definitions.js");
+const { hasEnded } = require("./jobs.js");
+
+/** @import * as api from "../api.js" */
+/** @import { EagerJobs, Job, Json } from "./jobs.js" */
+
+/** The names of a function share their values. @type {(code: string, value: string) => string} */
+const keyOf = (code, value) => JSON.stringify([findDefinition(code)?.name ?? code, value]);
+
+class EagerSubmits {
+  #jobs;
+  /** The jobs that may be unfinished, oldest first. @type {Map<string, Job[]>} */
+  #unique = new Map();
+  /** @type {Map<string, Job>} */
+  #once = new Map();
+  /** The job with the highest `supersede`. @type {Map<string, Job>} */
+  #newest = new Map();
+  /** @type {Map<string, Job>} */
+  references = new Map();
+
+  /** @param {EagerJobs} jobs */
+  constructor(jobs) {
+    this.#jobs = jobs;
+  }
+
+  /** @param {Json[]} tasks @param {Job} [starter] */
+  submit(tasks, starter) {
+    const calls = tasks.map((fields) => this.#jobs.describe(fields));
+    const jobs = tasks.map((fields, index) => {
+      const job = this.#find(fields) ?? this.#admit(fields, calls[index], starter);
+      if (fields.once) this.#once.set(keyOf(fields.code, fields.once), job);
+      if (fields.early_id) this.#jobs.byId.set(fields.early_id, job);
+      if (fields.reference) this.references.set(fields.reference, job);
+      return job;
+    });
+    return {
+      ids: jobs.map(({ id }) => id),
+      existed: jobs.map(({ id }, index) => id !== calls[index].id),
+    };
+  }
+
+  /** The job that answers the submit, also after its end. @param {Json} fields */
+  #find({ code, once, unique, supersede }) {
+    if (once) return this.#once.get(keyOf(code, once));
+    const newest = supersede === undefined ? undefined : this.#newest.get(keyOf(code, unique));
+    return newest && newest.fields.supersede >= supersede ? newest : undefined;
+  }
+
+  /** @param {Json} fields @param {api.Submitted} call @param {Job} [starter] */
+  #admit(fields, call, starter) {
+    const key = keyOf(fields.code, fields.unique);
+    const unfinished = (this.#unique.get(key) ?? []).filter((job) => !hasEnded(job));
+    const holder = unfinished.at(-1);
+    if (fields.supersede !== undefined) {
+      // The newest is first, so that the end of its predecessor does not start it.
+      for (const job of [...unfinished.toReversed(), ...(this.#newest.get(key)?.family ?? [])]) {
+        this.#jobs.cancel(job, "superseded");
+      }
+    } else if (holder && !holder.running?.signal.aborted) {
+      if (!fields.replace) return holder;
+      if (holder.attempts === 0) return this.#replace(holder, fields, call);
+    }
+    const job = this.#jobs.create(fields, call, starter);
+    job.before = unfinished;
+    for (const earlier of unfinished) earlier.successors.push(job);
+    if (fields.unique) this.#unique.set(key, [...unfinished, job]);
+    if (fields.supersede !== undefined) this.#newest.set(key, job);
+    this.#jobs.start(job);
+    return job;
+  }
+
+  /** @param {Job} holder @param {Json} fields @param {api.Submitted} call */
+  #replace(holder, { checked_arguments, ...fields }, call) {
+    Object.assign(holder.call, call, { id: holder.id });
+    Object.assign(holder.fields, fields);
+    Object.assign(holder.task, fields);
+    holder.isChecked = Boolean(checked_arguments);
+    return holder;
+  }
+}
+
+module.exports = { EagerSubmits };
