@@ -77,7 +77,7 @@ def python_module(settings: list[Setting]) -> str:
     members = ""
     for one in settings:
         kind = f"Literal{json.dumps(one.words)}" if one.words else PYTHON_TYPES[one.kind]
-        kind += " | Limit" if one.key == "limit" else ""
+        kind = "str | Limit | Sequence[str | Limit]" if one.key == "limit" else kind
         text = "\n    ".join(textwrap.wrap(documentation(one, PYTHON_DURATION), 90))
         members += f'    {one.key}: {kind}\n    """{text}"""\n'
     kinds = {one.key: one.words or one.kind for one in settings}
@@ -88,6 +88,7 @@ def python_module(settings: list[Setting]) -> str:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal, TypedDict
 
 from ._limits import Limit

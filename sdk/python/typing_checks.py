@@ -1,9 +1,11 @@
 """Only type-checked. `mypy --strict` fails if a line that is marked as an error has none."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any, assert_type
+from uuid import uuid4
 
-import bessemer
+import bessemer.testing
 
 
 @bessemer.task(retries=5, key_concurrency=2, rate="100/s")
@@ -75,6 +77,46 @@ async def streams(handle: bessemer.TaskHandle[str]) -> None:
         assert_type(event, bessemer.StreamEvent)
         assert event.kind != "finish"  # type: ignore[comparison-overlap]
     assert_type(await handle.astream_url(ttl="5m"), str)
+
+
+@dataclass
+class Upload:
+    id: int
+
+
+tokens = bessemer.Limit("tokens", rate="1000/m")
+
+
+@bessemer.task(limit=[tokens, "requests"], aliases=["load"])
+async def ingest(upload: Upload) -> Upload:
+    assert_type(await bessemer.await_signal("approved", "3d", type=Upload), Upload)
+    assert_type(bessemer.wait_signal("sent"), Any)
+    return upload
+
+
+@ingest.on_failure
+@ingest.on_cancel(retries=5)
+def clean_up(error: bessemer.TaskFailed, upload: Upload) -> bool:
+    return error.superseded
+
+
+@embed.on_failure
+async def forget(error: bessemer.TaskFailed, text: str) -> None:
+    pass
+
+
+async def long_jobs(eager: bessemer.testing.Eager) -> None:
+    handle = ingest.options(unique=uuid4(), supersede=7, cost={tokens: 9}).submit(Upload(7))
+    assert_type(handle.retry(ingest.call(Upload(8))).result(), Upload)
+    assert_type(clean_up(bessemer.TaskFailed("lost"), Upload(7)), bool)
+    assert_type([task["id"] for task in bessemer.list_tasks(state="suspended")], list[str])
+    assert_type([task["id"] async for task in bessemer.alist_tasks(function=ingest)], list[str])
+    assert_type(bessemer.delete_tasks(key="acme", cancel=True, wait="1m").deleted, int)
+    await eager.aadvance("3d")
+    assert_type(eager[0].name, str)
+    notify.on_failure(clean_up)  # type: ignore[arg-type]
+    handle.retry(notify.call(7))  # type: ignore[arg-type]
+    bessemer.list_tasks(state="done")  # type: ignore[arg-type]
 
 
 async def accepted() -> None:

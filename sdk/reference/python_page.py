@@ -27,7 +27,7 @@ has the fields of the [HTTP API](http-api.md). An argument `client` replaces the
 # Every name of `bessemer.__all__` must be here, or be the asyncio form of one that is.
 TOPICS = {
     "Functions": "task function Function register_type",
-    "Submitting jobs": "Call submit_all TaskHandle delete_tasks Deletion",
+    "Submitting jobs": "Call submit_all TaskHandle list_tasks delete_tasks Deletion",
     "Inside a task": "current Attempt BatchItem Retry PermanentError SoftTimeout",
     "Steps and waits": "step astep step_key sleep wait_signal wait_tasks",
     "Streams": "StreamEvent StreamOutput",
@@ -41,9 +41,9 @@ TOPICS = {
 }
 MODULES = {
     "hooks": "on_start around_submit around_call remove SubmitInfo CallInfo",
-    "testing": "eager record Submitted local_cluster LocalCluster",
-    "pytest_plugin": "bessemer_eager bessemer_record bessemer_cluster bessemer_app "
-    "bessemer_secrets",
+    "testing": "eager Eager record Submitted local_cluster LocalCluster",
+    "pytest_plugin": "bessemer_eager bessemer_record bessemer_cluster bessemer_worker "
+    "bessemer_app bessemer_secrets",
     "django": "submit_on_commit",
     "django.outbox": "submit asubmit get",
     "sqlalchemy": "outbox_table Outbox",

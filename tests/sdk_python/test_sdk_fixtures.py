@@ -20,6 +20,32 @@ def test_double(bessemer_app):
     assert json.loads(bessemer_app.run("code", "info", "double", "--json"))["retries"] == 2
     pathlib.Path("directory").write_text(os.environ["BESSEMER_DIR"])
 """
+GREETER = """
+import os
+import bessemer
+
+GREETING = os.environ["GREETING"]
+
+@bessemer.task
+def greet(): return GREETING
+"""
+WORKER_TEST = """
+import os
+import pytest
+
+os.environ["GREETING"] = "hello"
+from greeter import greet
+
+@pytest.fixture
+def french(monkeypatch):
+    monkeypatch.setenv("GREETING", "salut")
+
+def test_the_environment_of_the_import(bessemer_worker):
+    assert greet.call().invoke(60) == "hello"
+
+def test_the_environment_of_a_fixture(french, bessemer_worker):
+    assert greet.call().invoke(60) == "salut"
+"""
 
 
 def run_pytest(directory):
@@ -39,6 +65,12 @@ def test_the_fixture_replaces_the_configured_cluster_and_removes_its_own(tmp_pat
     (tmp_path / "test_tasks.py").write_text(TEST)
     assert "1 passed" in run_pytest(tmp_path)
     assert not pathlib.Path((tmp_path / "directory").read_text()).exists()
+
+
+def test_a_worker_has_the_environment_of_its_test(tmp_path):
+    (tmp_path / "greeter.py").write_text(GREETER)
+    (tmp_path / "test_greeter.py").write_text(WORKER_TEST)
+    assert "2 passed" in run_pytest(tmp_path)
 
 
 @pytest.mark.slow

@@ -94,7 +94,6 @@ def test_the_typed_codec_applies_to_steps_but_not_to_lookalikes():
         ("366 days", lambda: bessemer.sleep("a", "367d")),
         ("must be seconds", lambda: bessemer.sleep("a", None)),
         ("needs the step's name", bessemer.step_key),
-        ("No signal arrives", lambda: bessemer.wait_signal("a")),
     ],
 )
 def test_misuse_fails_without_a_retry(message, body):

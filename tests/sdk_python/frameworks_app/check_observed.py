@@ -70,7 +70,7 @@ class Eager(unittest.TestCase):
             records.clear()
 
     def test_sentry_gets_an_unhandled_error(self):
-        with bessemer.testing.eager(propagate=False), mock.patch("bessemer._eager.LOG"):
+        with bessemer.testing.eager(propagate=False), mock.patch("bessemer._eager_runner.LOG"):
             decline.submit()
         (event,) = EVENTS
         mechanism = event["exception"]["values"][-1]["mechanism"]
@@ -82,7 +82,7 @@ class Eager(unittest.TestCase):
             is_retry = bessemer.current().retry
             return None if is_retry else [1, KeyError("unknown"), bessemer.Retry()]
 
-        with bessemer.testing.eager(), mock.patch("bessemer._eager.LOG"):
+        with bessemer.testing.eager(), mock.patch("bessemer._eager_runner.LOG"):
             bessemer.submit_all(map(bessemer.task(partly, batch=3).call, range(3)))
         self.assertEqual([one["exception"]["values"][-1]["type"] for one in EVENTS], ["KeyError"])
         finished = SPANS.get_finished_spans()
@@ -101,7 +101,7 @@ class Eager(unittest.TestCase):
         self.assertCountEqual(found, [[op, "visit", id] for op in operations for id in ids])
 
     def test_opentelemetry_gets_the_id_and_the_type_of_an_error(self):
-        with bessemer.testing.eager(propagate=False), mock.patch("bessemer._eager.LOG"):
+        with bessemer.testing.eager(propagate=False), mock.patch("bessemer._eager_runner.LOG"):
             id = decline.submit().id
             self.assertRaises(bessemer.Rejected, bessemer.function("missing").submit)
         keys = "messaging.message.id", "error.type"

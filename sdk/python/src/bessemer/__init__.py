@@ -30,6 +30,7 @@ from ._errors import (
 from ._functions import Function, function, task
 from ._groups import Group, GroupHandle, group
 from ._limits import Limit
+from ._listing import alist_tasks, list_tasks
 from ._messages import Message
 from ._queues import Queue
 from ._schedules import Schedule
@@ -93,6 +94,7 @@ __all__ = [
     "Unavailable",
     "WaitTimeout",
     "adelete_tasks",
+    "alist_tasks",
     "asleep",
     "astep",
     "astep_key",
@@ -105,6 +107,7 @@ __all__ = [
     "function",
     "group",
     "hooks",
+    "list_tasks",
     "register_type",
     "serve",
     "serve_async",

@@ -13,13 +13,13 @@ from . import _metadata as metadata
 from . import hooks
 from ._codec import Arguments
 from ._context import Attempt
-from ._errors import PermanentError, Unavailable
+from ._errors import PermanentError, Unavailable, unfit
 from ._io import Io
 from ._retry_hints import decide_retry
 from ._runtime.outcomes import report
 from ._settings import Settings
 from ._values import decode
-from ._worker import Handler, failure_of, open_record, queue_records
+from ._worker import Handler, failure_of, open_record, own_group, queue_records
 
 ONE_ITEM = inspect.signature(lambda item, /: None)
 # An annotation that shows that the function was written for one item.
@@ -70,6 +70,8 @@ class Item:
 
 
 class BatchHandler(Handler):
+    is_batch = True
+
     def __init__(self, name: str, function: Callable[..., Any], settings: Settings) -> None:
         super().__init__(name, function, settings)
         remedy = f"Give it one parameter for the list of items, as in `def {name}(items: list)`."
@@ -77,10 +79,12 @@ class BatchHandler(Handler):
             bound = super().bind([[]], {})
         except TypeError:
             raise TypeError(f"{name}() has batch, but cannot take one list. {remedy}") from None
-        annotation = bound.signature.parameters[next(iter(bound.arguments))].annotation
+        self.parameter = bound.signature.parameters[next(iter(bound.arguments))]
+        annotation = self.parameter.annotation
         if found := [one for one in ITEM_TYPES if annotation in (one, one.__name__)]:
             raise TypeError(f"{name}() has batch, but takes a {found[0].__name__}. {remedy}")
         self.takes_event = self.needs_event = True
+        self.signature = ONE_ITEM
 
     def bind(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:
         if len(args) != 1 or kwargs:
@@ -91,8 +95,15 @@ class BatchHandler(Handler):
             )
         return ONE_ITEM.bind(*args)
 
-    def arity(self) -> dict[str, int | None]:
-        return {"min": 1, "max": 1}
+    def describe_arguments(self) -> dict[str, Any]:
+        item = {**self.describe_parameter(self.parameter), "kind": "positional", "required": True}
+        return {"min": 1, "max": 1, "parameters": [item]}
+
+    def require_shape(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+        try:
+            self.bind(args, kwargs)
+        except TypeError as error:
+            raise unfit(f"Cannot decode the item: {error}") from None
 
     def info(
         self, attempt: Attempt, args: Sequence[Any], kwargs: Mapping[str, Any]
@@ -109,7 +120,7 @@ class BatchHandler(Handler):
             await self.call_items(attempt, items)
             return [item.entry(attempt.is_eager) for item in items]
         if records := queue_records(event):
-            items = [Item(one := new_attempt(), open_record(record, one)) for record in records]
+            items = [self.message_item(record, new_attempt()) for record in records]
         else:
             items = [await self.decoded_item(io, event, attempt, False)]
         await self.call_items(attempt, items)
@@ -120,6 +131,15 @@ class BatchHandler(Handler):
         if items[0].info.error is not None:
             raise items[0].info.error
         return None if records else items[0].result
+
+    def message_item(self, record: dict[str, Any], attempt: Attempt) -> Item:
+        body = open_record(record, attempt)
+        item = Item(attempt)
+        try:
+            (item.value,), _ = self.convert([body], {})
+        except PermanentError as error:
+            item.info.error = error
+        return item
 
     async def joined_item(self, io: Io, given: dict[str, Any], call: Attempt) -> Item:
         shared = {
@@ -133,11 +153,10 @@ class BatchHandler(Handler):
         return await self.decoded_item(io, event, attempt, attempt._id != call._id)
 
     async def decoded_item(self, io: Io, event: Any, attempt: Attempt, has_joined: bool) -> Item:
-        item = Item(attempt)
+        """A callback never joins another task's call, whose token would read the wrong group."""
+        item, group = Item(attempt), None if has_joined else own_group(attempt)
         try:
-            args, kwargs = await self.arguments(io, event, attempt, has_joined)
-            self.bind(args, kwargs)
-            item.value = args[0]
+            (item.value,), _ = await self.fitting(io, event, attempt, group)
         except (PermanentError, Unavailable) as error:
             item.info.error = error
         except Exception as error:

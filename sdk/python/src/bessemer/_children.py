@@ -14,6 +14,7 @@ from typing import Any
 
 from ._context import current
 from ._errors import Rejected, StepError
+from ._functions import DEFINED
 from ._groups import GroupHandle, digest, group, read_members, results_of
 from ._io import Io
 from ._journal import Journal
@@ -28,6 +29,16 @@ REMEDY = (
     "If an argument may differ, such as a timestamp, identify each call with options(member=...). "
     "To start this job over, retry it with --fresh."
 )
+
+
+def as_submitted(calls: list[Call[Any]], saved: list[TaskGroupMember]) -> list[Call[Any]]:
+    """Copies the calls. That of a renamed function gets the alias that its children have."""
+    codes, copies = {one["code"] for one in saved}, [copy.copy(call) for call in calls]
+    for call in copies:
+        if call._code not in codes and (function := DEFINED.get(call._code)):
+            aliases = function._settings.get("aliases", ())
+            call._code = next((alias for alias in aliases if alias in codes), call._code)
+    return copies
 
 
 def child_names(calls: list[Call[Any]], saved: list[TaskGroupMember]) -> list[str]:
@@ -52,7 +63,7 @@ def match(name: str, calls: list[Call[Any]], saved: list[TaskGroupMember]) -> li
     if len(children) != len(calls):
         count = f"{len(children)} call{'' if len(children) == 1 else 's'}"
         raise StepError(f"The wait {name!r} had {count}, and now has {len(calls)}. {REMEDY}")
-    matched = []
+    matched, calls = [], as_submitted(calls, saved)
     for index, (call, child_name) in enumerate(zip(calls, child_names(calls, saved))):
         if not (child := children.pop((child_name, call._code), None)):
             is_known = any(one["code"] == call._code for one in saved)
@@ -82,7 +93,8 @@ async def submit_children(io: Io, journal: Journal, name: str, calls: list[Call[
     """Returns the name of their group. They follow no transaction, because the wait ends it."""
     group_name = f"steps-{journal.run}-{journal.key(name)}"
     saved = await earlier_children(io, journal, group_name)
-    members, names = [copy.copy(call) for call in calls], child_names(calls, saved)
+    members = as_submitted(calls, saved)
+    names = child_names(members, saved)
     if not {one["name"] for one in saved if one.get("name")} <= set(names):
         match(name, calls, saved)
     for member, member_name in zip(members, names):

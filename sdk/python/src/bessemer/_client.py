@@ -43,6 +43,8 @@ BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 1.0
 BEFORE_THE_LOG = {"Unauthorized", "Forbidden", "RequestTooLarge", "TlsRequired", "AttemptEnded", ""}
 # Refusals of a submit whose function is not registered, or was not at an earlier submit of its key.
 MAY_WAIT = {"CodeMissing", "RetryKeyMismatch"}
+# Refusals of `checked_arguments` by a node of 0.5.0, or for a key that an SDK of 0.5.0 has used.
+MAY_BE_OLDER = {"RequestMalformed", "RetryKeyMismatch"}
 # Unaffected by the application's seed and by `fork`.
 RANDOM = random.SystemRandom()
 URL_BYTES_MAX = 512
@@ -243,6 +245,14 @@ class Client:
         refuse_while_describing()
         if request.method == "POST" and not request.idempotency_key:
             request = replace(request, idempotency_key=generate_key())
+        try:
+            return await self._send_or_wait(io, request, until)
+        except Rejected as error:
+            if error.code not in MAY_BE_OLDER or (older := request.unchecked()) is request:
+                raise
+        return await self._send_or_wait(io, older, until)
+
+    async def _send_or_wait(self, io: Io, request: Request[Any], until: float) -> Response:
         try:
             return await self._retry(io, request, until)
         except Rejected as error:

@@ -21,6 +21,10 @@ T = TypeVar("T")
 
 Arguments = tuple[Sequence[Any], Mapping[str, Any]]
 PAYLOAD_FORM = 'Send a payload of the form {"args": [...], "kwargs": {...}}.'
+MODEL_REMEDY = (
+    " A dataclass or a Pydantic model needs an annotation with its class, which must be imported "
+    "at run time."
+)
 JSON_REMEDY = ' For datetime, date, UUID, Decimal, bytes and registered types, set codec="typed".'
 TYPED_REMEDY = " For another class, call bessemer.register_type."
 JSON_TYPES = {dict, list, tuple, str, int, float, bool, type(None)}
@@ -89,10 +93,28 @@ def overridable_conversions() -> dict[type, Conversion]:
     }
 
 
+def conversion_of(cls: type) -> Conversion | None:
+    """How the typed codec carries the class."""
+    tables = conversions, overridable_conversions
+    return next(filter(None, (table().get(one) for table in tables for one in cls.__mro__)), None)
+
+
+def standard_conversion(cls: type) -> Conversion | None:
+    """The SDK's own conversion of the class, whatever the application has registered."""
+    for one in cls.__mro__:
+        if (found := conversions().get(one)) and found.name in BUILT_IN:
+            return found
+        if found := overridable_conversions().get(one):
+            return found
+    return None
+
+
 def register_type(
     cls: type[T], name: str, *, encode: Callable[[T], Any], decode: Callable[[Any], T]
 ) -> None:
     """Lets `codec="typed"` carry a class.
+
+    A dataclass or a Pydantic model needs no registration if the function's annotation names it.
 
     Call it in a module that both the caller and the function import. If you register `time`,
     `timedelta` or a time zone's class, your conversion replaces the SDK's own.
@@ -124,14 +146,11 @@ def flatten(value: Any, path: list[Any], types: list[list[Any]], depth: int = 0)
     """Appends to `types`. It leaves an unknown type in place, for `check_json` to name."""
     if depth > DEPTH_MAX:
         raise TypeError(f"A value is circular, or nested more than {DEPTH_MAX} levels deep.")
-    if type(value) not in JSON_TYPES:
-        tables = conversions, overridable_conversions
-        found = (table().get(cls) for table in tables for cls in type(value).__mro__)
-        for conversion in filter(None, found):
-            flat = flatten(conversion.encode(value), path, types, depth + 1)
-            zone = conversion.name in ZONED and getattr(value.tzinfo, "key", None)
-            types.append([path, conversion.name, zone] if zone else [path, conversion.name])
-            return flat
+    if type(value) not in JSON_TYPES and (conversion := conversion_of(type(value))):
+        flat = flatten(conversion.encode(value), path, types, depth + 1)
+        zone = conversion.name in ZONED and getattr(value.tzinfo, "key", None)
+        types.append([path, conversion.name, zone] if zone else [path, conversion.name])
+        return flat
     if isinstance(value, dict):
         return {key: flatten(one, [*path, key], types, depth + 1) for key, one in value.items()}
     if isinstance(value, (list, tuple)):
@@ -149,7 +168,7 @@ def pack(value: Any, is_typed: bool) -> dict[str, Any]:
 
 
 def check_flat(value: object, owner: str, name: str, is_typed: bool) -> None:
-    check_json(value, owner, name, TYPED_REMEDY if is_typed else JSON_REMEDY)
+    check_json(value, owner, name, MODEL_REMEDY + (TYPED_REMEDY if is_typed else JSON_REMEDY))
 
 
 def is_packed(value: object) -> bool:

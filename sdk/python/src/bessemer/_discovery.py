@@ -35,13 +35,26 @@ def place(function: Callable[..., Any]) -> str:
     return "{file}:{line}".format_map(found) if found else repr(original(function))
 
 
+def arguments_of(function: Function[..., Any, Any]) -> dict[str, Any]:
+    """The field `arguments` of its description, which a hook lacks."""
+    described = function._handler.describe_arguments()
+    return {"arguments": described} if described else {}
+
+
+def with_hooks(values: Iterable[tuple[str, Any]]) -> list[tuple[str, Any]]:
+    """The hooks come last, so that a label under which one was listed goes first."""
+    listed = list(values)
+    jobs = [value for _, value in listed if is_defined_here(value)]
+    return listed + [hook for job in jobs for hook in job._hooks.values()]
+
+
 def collect(values: Iterable[tuple[str, Any]]) -> dict[str, tuple[str, Function[..., Any, Any]]]:
     """Picks the task functions out of values that are labelled, as in `module.attribute`.
 
-    Returns each function with its first label, by the function's name. Raises ConfigurationError.
+    Returns each function and hook with its first label, by name. Raises ConfigurationError.
     """
     found: dict[str, tuple[str, Function[..., Any, Any]]] = {}
-    for label, value in values:
+    for label, value in with_hooks(values):
         if type(value) is FunctionType and isinstance(vars(value).get("_handler"), Handler):
             attribute = label.rpartition(".")[2]
             raise ConfigurationError(

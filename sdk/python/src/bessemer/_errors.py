@@ -76,6 +76,10 @@ class TaskFailed(Error):
         super().__init__(message)
         self.task_id = task_id
         """The id of that task, with which you can read its log."""
+        self.state = ""
+        """How that task ended: `error`, `timed_out` or `cancelled`. Empty if it is unknown."""
+        self.superseded = False
+        """Whether the job was cancelled because a newer one has superseded it or its parent."""
         self.error_type = ""
         """The class name of the function's exception. Empty if it is unknown."""
         self.traceback = ""
@@ -126,6 +130,28 @@ class PermanentError(Exception):
     """Raise it, or a subclass, to fail the task without a retry."""
 
     bessemer_retry = False
+
+
+def unfit(message: str) -> PermanentError:
+    """The cluster lets a job that has fit some version of its function wait for another worker."""
+    error = PermanentError(message)
+    vars(error)["bessemer_cause"] = "unfit"
+    return error
+
+
+class Mismatch(TypeError):
+    """The part of a value at `path` does not fit its annotation."""
+
+    def __init__(self, reason: str, path: str = "") -> None:
+        super().__init__(reason, path)
+        self.reason, self.path = reason, path
+
+    def __str__(self) -> str:
+        return f"{self.path} {self.reason.removesuffix('.')}."
+
+    def at(self, step: str) -> Mismatch:
+        """The same error, for the value that has this one at `step`."""
+        return Mismatch(self.reason, step + self.path[:200])
 
 
 class StepError(Error, PermanentError):

@@ -6,7 +6,7 @@ import functools
 import inspect
 import sys
 import typing
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -23,21 +23,28 @@ from . import _operations as operations
 from . import _schemas as schemas
 from ._callables import described
 from ._client import Client
-from ._codec import check_flat, pack
+from ._codec import Arguments, check_flat, pack
+from ._errors import TaskFailed
 from ._limits import KeyControls
 from ._options import CallOptions, api_fields, code_settings
 from ._request import IMPORTED, Request
 from ._settings import Settings
 from ._tasks import Call, TaskHandle
-from ._values import encode
+from ._values import encode, find_problem
 from ._worker import Handler, is_lambda_context
 
 if TYPE_CHECKING:
-    from typing_extensions import ParamSpec, Unpack
+    from typing_extensions import Concatenate, ParamSpec, Unpack
 
     from ._batch_types import BatchDecorator, BatchFunction, BatchSettings
 
     P = ParamSpec("P")
+
+    class HookDecorator(Protocol[P]):
+        def __call__(
+            self, hook: Callable[Concatenate[TaskFailed, P], H], /
+        ) -> Callable[Concatenate[TaskFailed, P], H]: ...
+
 else:
     P = getattr(typing, "ParamSpec", TypeVar)("P")  # Python 3.9 has none.
 
@@ -46,13 +53,23 @@ R = TypeVar("R")
 V = TypeVar("V")
 # An item of a function that has `batch`.
 T = TypeVar("T")
+# What a hook returns.
+H = TypeVar("H")
 
 PAYLOAD_BYTES_MAX = 1 << 20
 # Pools that calls may choose although no function names them. A worker serves them too.
 EXTRA_POOLS: set[str] = set()
 CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)"}
-# For eager mode. Of two functions with one name, it has the one that was last defined or used.
+# Of two functions with one name, it has the one that was last defined or used.
 DEFINED: dict[str, Function[..., Any, Any]] = {}
+# The name of the function that has each alias.
+ALIASES: dict[str, str] = {}
+
+
+def defined(name: str) -> Function[..., Any, Any] | None:
+    """The function of this process that has the name, or else has it as an alias."""
+    function = DEFINED.get(name) or DEFINED.get(ALIASES.get(name, ""))
+    return function if function and name in function._names() else None
 
 
 def handler_class(fields: dict[str, Any]) -> type[Handler]:
@@ -87,9 +104,11 @@ class Function(KeyControls, Generic[P, R, V]):
         self.__wrapped__ = function
         self.name = settings.get("name") or named.__name__
         """The name under which the cluster knows the function."""
-        self._settings = code_settings(settings)
+        self._given, self._settings = settings, code_settings(settings)
         self._handler = handler_class(self._settings)(self.name, function, settings)
         self._options: dict[str, Any] = {}
+        # By setting: where a process finds the hook, as `module.attribute`, and the hook.
+        self._hooks: dict[str, tuple[str, Function[..., Any, Any]]] = {}
         self._define()
 
     def __repr__(self) -> str:
@@ -124,9 +143,50 @@ class Function(KeyControls, Generic[P, R, V]):
 
         In a batch or a group, give `immediate` to all calls or to none.
         """
+        fields, kept = api_fields(options, CallOptions), self._options
+        if options.get("cost") is not None:
+            self._check_limits(fields.get("limit_costs", {}))
+            kept = {name: one for name, one in kept.items() if name not in ("cost", "limit_costs")}
         other = object.__new__(type(self))
-        vars(other).update(vars(self), _options=self._options | api_fields(options, CallOptions))
+        vars(other).update(vars(self), _options=kept | fields)
         return other
+
+    @overload
+    def on_failure(
+        self, hook: Callable[Concatenate[TaskFailed, P], H], /, **settings: Unpack[Settings]
+    ) -> Callable[Concatenate[TaskFailed, P], H]: ...
+    @overload
+    def on_failure(self, /, **settings: Unpack[Settings]) -> HookDecorator[P]: ...
+    def on_failure(self, hook: Any = None, /, **settings: Unpack[Settings]) -> Any:
+        """Registers a function that runs once for each job that fails for good or times out.
+
+        Use it as a decorator, with or without settings such as `retries`. It returns the plain
+        function. The hook runs as a task of the function `NAME.on_failure`, with the job's key and
+        label. It gets the `TaskFailed` that `TaskHandle.result` raises, and then the job's
+        arguments, or one item of a function that has `batch`.
+
+        It inherits the settings `codec`, `pool`, `allow`, `secrets`, `memory_mib`, `cpus`,
+        `disk_mib`, `shm_mib`, `volumes`, `keep_successes` and `keep_failures`. Put it in the
+        function's module, or in another one that the worker imports.
+
+        Raises:
+            TypeError: The hook cannot take these arguments, or the function already has this hook.
+        """
+        return self._add_hook("on_failure", hook, settings)
+
+    @overload
+    def on_cancel(
+        self, hook: Callable[Concatenate[TaskFailed, P], H], /, **settings: Unpack[Settings]
+    ) -> Callable[Concatenate[TaskFailed, P], H]: ...
+    @overload
+    def on_cancel(self, /, **settings: Unpack[Settings]) -> HookDecorator[P]: ...
+    def on_cancel(self, hook: Any = None, /, **settings: Unpack[Settings]) -> Any:
+        """As `Function.on_failure`, for each job that is cancelled, is superseded or expires.
+
+        `TaskFailed.superseded` says whether a newer job has taken its place. The hook does not run
+        for a job that `delete_tasks` cancels.
+        """
+        return self._add_hook("on_cancel", hook, settings)
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> Call[V]:
         """Checks and copies the arguments, and returns a `Call`. It sends nothing.
@@ -134,8 +194,9 @@ class Function(KeyControls, Generic[P, R, V]):
         Put the call in a group, a batch or a schedule, or run it later.
 
         Raises:
-            TypeError: An argument contains a type that the codec lacks, a NaN, or a dictionary key
-                that is not a string. The error names the value.
+            TypeError: An argument does not fit the dataclass or Pydantic model of its annotation.
+                Or it contains a type that the codec lacks, a NaN, or a dictionary key that is not a
+                string. The error names the value.
             ValueError: The arguments have more than 1 MiB of JSON.
         """
         return self._encode(args, kwargs)
@@ -178,6 +239,26 @@ class Function(KeyControls, Generic[P, R, V]):
         """
         return await self.call(*args, **kwargs).ainvoke()
 
+    def _add_hook(self, kind: str, hook: Any, settings: Settings) -> Any:
+        from ._job_hooks import register
+
+        if self.__wrapped__ is deployed_elsewhere:
+            raise TypeError(f"A hook of {self.name} must be in the program that defines it.")
+        if hook is None:
+            code_settings(settings)  # Fails on the decorator's line.
+            return lambda hook: self._add_hook(kind, hook, settings)
+        register(self, kind, hook, settings)
+        return hook
+
+    def _names(self) -> list[str]:
+        return [self.name, *self._settings.get("aliases", ())]
+
+    def _check_limits(self, costs: Mapping[str, int]) -> None:
+        own = self._settings.get("limits", {}).get("limit", [])
+        for name in costs if self.__wrapped__ is not deployed_elsewhere else ():
+            if name not in ([own] if isinstance(own, str) else own):
+                raise ValueError(f"{self.name} has no limit {name}. Add it to the setting limit.")
+
     def _callback(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
         if self._options.keys() - {"pool", "client"}:
             raise ValueError("A group's callback can have only the options pool and client.")
@@ -195,6 +276,21 @@ class Function(KeyControls, Generic[P, R, V]):
         if self.__wrapped__ is not deployed_elsewhere:
             DEFINED[self.name] = self
             IMPORTED.add(self.name)
+            for alias in self._settings.get("aliases", ()):
+                ALIASES[alias] = self.name
+
+    def _dump(self, args: Sequence[Any], kwargs: Mapping[str, Any], first: int) -> Arguments:
+        """Replaces the dataclasses and Pydantic models with their fields."""
+        handler = self._handler
+        if self.__wrapped__ is deployed_elsewhere and find_problem([args, kwargs], 0):
+            from ._models import dump_models
+
+            subject = f"{self.name}(): an argument"
+            args, kwargs = dump_models([args, kwargs], handler.is_typed, subject)
+        elif handler.annotations:
+            handler.check_shape(first + len(args), *kwargs)
+            args, kwargs = handler.annotations.dump(args, kwargs, first)
+        return args, kwargs
 
     def _encode(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], supplied: Sequence[Any] = ()
@@ -202,7 +298,7 @@ class Function(KeyControls, Generic[P, R, V]):
         """`supplied` stands for the first arguments, which the task gets from elsewhere."""
         self._define()
         is_typed = self._handler.is_typed
-        packed = pack([args, kwargs], is_typed)
+        packed = pack([*self._dump(args, kwargs, len(supplied))], is_typed)
         args, kwargs = packed["value"]
         for name, value in self._handler.bind([*supplied, *args], kwargs).arguments.items():
             check_flat(value, f"{self.name}()", f"argument {name}", is_typed)
@@ -214,7 +310,8 @@ class Function(KeyControls, Generic[P, R, V]):
                 f"{self.name}(): the arguments have {size:,} bytes of JSON, and the limit is "
                 f"{PAYLOAD_BYTES_MAX:,}. Store large data elsewhere, and pass its key."
             )
-        return Call(self.name, payload, {**self._options, "is_typed": is_typed})
+        flags = {"is_typed": is_typed, "is_checked": self.__wrapped__ is not deployed_elsewhere}
+        return Call(self.name, payload, {**self._options, **flags})
 
 
 class Decorator(Protocol):
@@ -246,6 +343,9 @@ def task(function: Any = None, /, **settings: Unpack[Settings]) -> Any:
     The function may be an `async def`, or any other callable except a generator. It must be at the
     top level of a module, unless it is passed to `serve`. If it has other decorators, put this one
     above them. A worker or `bessemer deploy` applies the settings.
+
+    If the annotation of a parameter or of the result has a dataclass or a Pydantic model in it, the
+    value is checked against it, travels as plain JSON, and arrives as an instance of that class.
 
     With `batch`, the function takes a list of items, and each submit passes one item. It returns a
     list with one entry for each item, or `None` if all have succeeded. An entry that is an

@@ -66,13 +66,13 @@ def named_members(calls: list[Call[M]]) -> list[schemas.NewTaskGroupMember]:
 
 
 async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
-    task = member["task"]
+    task, code = member["task"], member["code"]
     if member["state"] != "complete":
         message = f"Task {task} of {member['code']} {member['state']}: {member.get('message', '')}"
         return TaskFailed(message.removesuffix(": "), task)
     if member.get("result_dropped"):
         try:
-            return decode_result(await wait.read(operations.get_task_result(task)), True)
+            return decode_result(await wait.read(operations.get_task_result(task)), True, code)
         except Rejected as error:
             if error.code != "TaskMissing":
                 raise
@@ -82,7 +82,7 @@ async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
             "parent with `bessemer task retry --fresh`."
         )
         return TaskFailed(message, task)
-    return decode_result(bytes_field(member, "result"), True)
+    return decode_result(bytes_field(member, "result"), True, code)
 
 
 async def read_members(wait: Wait, name: str) -> list[schemas.TaskGroupMember]:
@@ -377,4 +377,7 @@ def group(calls: Iterable[Call[M]], *, name: str | None = None) -> Group[M, list
         name: A group with a name is created once. If its submit is interrupted, submitting it again
             adds only the missing members.
     """
-    return Group(collect(calls), name, None)
+    members = collect(calls)
+    if any("supersede" in call._fields for call in members):
+        raise ValueError("A member of a group or a wait cannot have supersede. Submit it alone.")
+    return Group(members, name, None)

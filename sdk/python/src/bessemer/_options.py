@@ -5,18 +5,21 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, Literal, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from ._client import Client
 from ._limits import RATE, Limit
 from ._settings import LIMITS, RENAMED, SETTING_KINDS, Settings
 from ._values import Duration, delay_milliseconds, milliseconds
 
+if TYPE_CHECKING:
+    from uuid import UUID
+
 Priority = Literal["low", "medium", "high"]
 
 
 class CallOptions(TypedDict, total=False):
-    key: str | int | None
+    key: str | int | UUID | None
     """Key for per-key limits and fair turns, up to 255 bytes. Default: inside a task, that task's
     key, but without per-key limits."""
     delay: Duration | datetime | None
@@ -25,12 +28,19 @@ class CallOptions(TypedDict, total=False):
     expires: Duration | None
     """Cancels the task if it has not started this long after the submit. Seconds, a timedelta, or
     text such as "30s". Default: never."""
-    unique: str | int | None
+    unique: str | int | UUID | None
     """Returns the function's unfinished task with this value, if any, instead of creating one. Up
     to 255 bytes. Default: none."""
     replace: bool
     """With `unique`, updates the waiting task, or creates a successor of the running one. Default:
     False."""
+    supersede: int | None
+    """With `unique`, a number that grows with each newer job, such as the id of an upload. A higher
+    number cancels the older job and its children. Any other returns the newest job, even if that
+    has ended. Default: none."""
+    cost: int | Mapping[Limit, int] | Mapping[str, int] | None
+    """What each start counts as under the function's highest rate, from 1 to 1,000,000,000. A dict
+    gives the cost under each shared limit that it names. Default: 1."""
     delay_max: Duration | None
     """How long after its creation `replace` can postpone a task. Seconds, a timedelta, or text such
     as "30s". Default: 10 times the delay, from 5 minutes to 7 days."""
@@ -96,6 +106,8 @@ OPTION_KINDS: dict[str, str | list[str]] = {
     **dict.fromkeys((*IDENTIFIERS, "reference", "once"), "identifier"),
     **dict.fromkeys(("delay_max", "expiration", "expires"), "duration"),
     "delay": "delay",
+    "supersede": "serial",
+    "cost": "cost",
     "label": "string",
     "traceparent": "string",
     "tracestate": "string",
@@ -127,6 +139,7 @@ TYPES: dict[str, tuple[type, str]] = {
     "dict": (Mapping, "a dict"),
 }
 RETRY_DELAY_MS_MAX = 600_000
+COST_MAX = 1_000_000_000
 
 
 def api_fields(options: Mapping[str, Any], declared: type) -> dict[str, Any]:
@@ -149,14 +162,43 @@ def api_fields(options: Mapping[str, Any], declared: type) -> dict[str, Any]:
             fields[f"{name}_ms"] = round(value.timestamp() * 1000)
         elif kind == "identifier":
             fields[name] = str(value)
+        elif kind == "cost":
+            fields.update(cost_fields(value))
         else:
             check_option(name, value, kind)
             fields[name] = value
     return fields
 
 
+def cost_fields(cost: object) -> dict[str, Any]:
+    for amount in cost.values() if isinstance(cost, Mapping) else [cost]:
+        if not isinstance(amount, int) or amount is True or not 1 <= amount <= COST_MAX:
+            raise ValueError(f"cost must be a whole number from 1 to {COST_MAX:,}, not {amount!r}")
+    if not isinstance(cost, Mapping):
+        return {"cost": cost}
+    named = {limit_name(limit, "A key of cost"): amount for limit, amount in cost.items()}
+    return {"limit_costs": named} if named else {}
+
+
+def limit_name(limit: object, subject: str) -> str:
+    name = limit.name if isinstance(limit, Limit) else limit
+    if not (isinstance(name, str) and name):
+        raise ValueError(f"{subject} must be a string or a bessemer.Limit, not {limit!r}")
+    return name
+
+
+def check_supersede(fields: Mapping[str, Any]) -> None:
+    if "supersede" not in fields:
+        return
+    if not fields.get("unique"):
+        raise ValueError("supersede needs unique, which names what the jobs work on.")
+    if fields.get("replace") or fields.get("once"):
+        raise ValueError("supersede replaces the older job and runs once. Omit replace and once.")
+
+
 def given_options(fields: Mapping[str, Any]) -> dict[str, Any]:
     """The inverse of `api_fields`, with durations in seconds."""
+    fields = {"cost" if name == "limit_costs" else name: value for name, value in fields.items()}
     return {
         name.removesuffix("_ms"): value / 1000 if name.endswith("_ms") else value
         for name, value in fields.items()
@@ -182,6 +224,9 @@ def check_option(name: str, value: object, kind: str | list[str]) -> None:
     elif kind == "list":
         expected = "a list of strings"
         is_valid = isinstance(value, (list, tuple)) and all(isinstance(one, str) for one in value)
+    elif kind == "serial":
+        expected = "a whole number from 0 to 2**64 - 1"
+        is_valid = isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 2**64
     elif kind == "number":
         expected = "a number above 0"
         is_valid = isinstance(value, (int, float)) and value is not True and 0 < value < 2**32
@@ -192,11 +237,29 @@ def check_option(name: str, value: object, kind: str | list[str]) -> None:
         raise ValueError(f"{name} must be {expected}, not {value!r}")
 
 
+def limit_fields(given: object) -> dict[str, Any]:
+    """For a list of limits, both fields are lists. A plain name declares nothing."""
+    is_list = isinstance(given, (list, tuple))
+    limits = list(given) if isinstance(given, (list, tuple)) else [given]
+    if given is None or not limits:
+        return {}
+    names = [limit_name(one, "limit") for one in limits]
+    declared = [
+        {RENAMED.get(name, name): value for name, value in one._settings.items()}
+        if isinstance(one, Limit)
+        else None
+        for one in limits
+    ]
+    fields: dict[str, Any] = {"limit": names if is_list else names[0]}
+    if any(one is not None for one in declared):
+        fields["shared_limit"] = declared if is_list else declared[0]
+    return fields
+
+
 def code_settings(settings: Settings) -> dict[str, Any]:
-    """The fields of the PutCode operation, and the declaration of a `Limit` as `shared_limit`."""
-    limit = settings.get("limit")
-    named = {**settings, "limit": limit.name} if isinstance(limit, Limit) else settings
-    fields = api_fields(named, Settings)
+    """The fields of the PutCode operation, and what each `Limit` declares as `shared_limit`."""
+    fields = api_fields({**settings, "limit": None}, Settings)
+    fields.update(limit_fields(settings.get("limit")))
     for name in "name", "codec", "retry_on":
         fields.pop(name, None)
     if "batch_wait_ms" in fields and "batch" not in fields:
@@ -211,9 +274,6 @@ def code_settings(settings: Settings) -> dict[str, Any]:
         fields.setdefault("retry_delay_max_ms", RETRY_DELAY_MS_MAX)
     if limits := {field: fields.pop(name) for name, field in LIMITS.items() if name in fields}:
         fields["limits"] = limits
-    if isinstance(limit, Limit):
-        declared = limit._settings.items()
-        fields["shared_limit"] = {RENAMED.get(name, name): value for name, value in declared}
     return fields
 
 

@@ -18,6 +18,12 @@ def segment(text: str) -> str:
     return text if text.isascii() and text.isalnum() else quote(text, safe="")
 
 
+def query_text(value: object) -> str:
+    if isinstance(value, list):
+        return ",".join(map(query_text, value))
+    return str(value).lower() if isinstance(value, int) else segment(str(value))
+
+
 @dataclass
 class Request(Generic[T]):
     method: str
@@ -54,10 +60,21 @@ class Request(Generic[T]):
         if callback and accepts(callback.get("code", "")):
             yield replace(request, body={**request.body, "then_accept_unknown": True})
 
+    def unchecked(self) -> Request[T]:
+        """The request as an SDK of 0.5.0 would send it, without `checked_arguments`."""
+        tasks = [task for task in self.tasks() if isinstance(task, dict)]
+        if not any("checked_arguments" in task for task in tasks):
+            return self
+        plain = [{name: one[name] for name in one if name != "checked_arguments"} for one in tasks]
+        return replace(self, body={**self.body, "tasks": plain})
+
     def is_repeatable(self) -> bool:
         """Whether the cluster recognizes a repetition even after its idempotency key expires."""
         if tasks := self.tasks():
-            return all(one.get("name") or one.get("once") or one.get("retry_of") for one in tasks)
+            return all(
+                one.get("name") or one.get("once") or one.get("retry_of") or "supersede" in one
+                for one in tasks
+            )
         is_identified = self.path.endswith(("/steps", "/waits", "/stream"))
         return is_identified or self.path.startswith("/references")
 
@@ -65,11 +82,7 @@ class Request(Generic[T]):
         return self.method == "GET" and self.path.endswith("/stream")
 
     def target(self) -> str:
-        pairs = [
-            f"{name}={str(value).lower() if isinstance(value, int) else segment(str(value))}"
-            for name, value in self.query.items()
-            if value is not None
-        ]
+        pairs = [f"{name}={query_text(one)}" for name, one in self.query.items() if one is not None]
         return f"{self.path}?{'&'.join(pairs)}" if pairs else self.path
 
     def wait_seconds(self) -> float:

@@ -266,9 +266,13 @@ class Schedule:
             raise TypeError(f"Expected function.call(...), not {type(call).__name__}.")
         if call._key or call._member or call._client not in (None, self._client):
             raise ValueError("A scheduled call cannot have an idempotency_key, member or client.")
+        if "supersede" in call._fields:
+            raise ValueError('A scheduled call cannot have supersede. Set overlap="replace".')
         if isinstance(zone := timing.get("time_zone"), tzinfo):
             timing = {**timing, "time_zone": zone_name(zone)}
-        body: Any = {"name": self.name, "task": call._task(), **api_fields(timing, Timing)}
+        task = call._task()
+        task.pop("checked_arguments", None)  # A schedule outlives the signature that it has fit.
+        body: Any = {"name": self.name, "task": task, **api_fields(timing, Timing)}
         if not body.keys() & {"every_ms", "cron", "start_at_ms"}:
             raise ValueError("A schedule needs every, cron or start_at.")
         fingerprint = digest(definition(body))

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal, TypedDict
 
 from ._limits import Limit
@@ -66,7 +67,7 @@ class Settings(TypedDict, total=False):
     key_burst: int
     """Tasks that may start at once under key_rate. At least 1. Default: the starts of a tenth of
     a second."""
-    limit: str | Limit
+    limit: str | Limit | Sequence[str | Limit]
     """Shared limit that applies beside the function's own limits. Give a Limit, or the name of
     one. Default: none."""
     max_unfinished: int

@@ -18,7 +18,7 @@ from ._children import read_children, submit_children
 from ._codec import check_flat, is_packed, pack, unpack
 from ._config import is_in_task
 from ._context import ATTEMPT, Attempt, current
-from ._errors import GroupFailed, StepError, TaskFailed, WaitTimeout
+from ._errors import GroupFailed, Mismatch, StepError, TaskFailed, WaitTimeout, unfit
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import Journal, Suspended, check_name, uses_django
 from ._request import Request
@@ -28,6 +28,7 @@ from ._values import Delay, delay_milliseconds, encode
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
 
+    from ._annotations import Converter
     from .django._transactions import StepTransactions
 
     P = ParamSpec("P")
@@ -95,8 +96,24 @@ def journal_for(name: str, kind: str) -> Journal:
     return journal
 
 
-def encode_value(name: str, value: object, is_typed: bool) -> str:
+def converter_of(function: Callable[..., Any], is_typed: bool) -> Converter | None:
+    from ._annotations import step_converter
+
+    return step_converter(function, is_typed)
+
+
+def decode_value(name: str, text: str, converter: Converter | None) -> Any:
+    value = unpack(json.loads(text))
     try:
+        return converter.load(value, f"Step {name!r}: the saved result") if converter else value
+    except Mismatch as error:
+        raise unfit(str(error)) from error.__cause__
+
+
+def encode_value(name: str, value: object, is_typed: bool, converter: Converter | None) -> str:
+    try:
+        if converter:
+            value = converter.dump(value, f"Step {name!r}: the result")
         packed = pack(value, is_typed)
         check_flat(packed["value"], f"Step {name!r}", "the result", is_typed)
         text = encode(packed if packed["types"] or is_packed(value) else packed["value"])
@@ -157,6 +174,7 @@ async def run_step(io: Io, name: str, function: Callable[..., Any], args: Any, k
     if not callable(function):
         raise StepError('Pass the function and its arguments: step("charge", charge, order).')
     journal, call = journal_for(name, "step"), object()
+    converter = converter_of(function, journal.is_typed)
     try:
         journal.issued.add(call)
         if not (row := await journal.claim(io, name, "step")):
@@ -168,24 +186,25 @@ async def run_step(io: Io, name: str, function: Callable[..., Any], args: Any, k
             run_ms = round((time.monotonic() - started) * 1000)
             if not (task := journal.attempt._id):
                 return value
-            text = encode_value(name, value, journal.is_typed)
+            text = encode_value(name, value, journal.is_typed, converter)
             body: schemas.SaveStepRequest = {"name": name, "value": text}
             # A library that fakes the clock must not make the cluster refuse the result.
             if 0 <= run_ms <= WAIT_DAYS_MAX * DAY_MS:
                 body["run_ms"] = run_ms
             request = operations.save_step(task, body)
             if transactions and save_at_commit(journal, name, transactions, request):
-                return unpack(json.loads(text))
+                return decode_value(name, text, converter)
             row = await journal.write(io, request)
     finally:
         journal.issued.discard(call)
-    return unpack(json.loads(row["value"]))
+    return decode_value(name, row["value"], converter)
 
 
 def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Calls the function and saves its result, or returns what an earlier attempt saved.
 
-    The result is always decoded from its JSON. An exception is not saved. A step that writes in a
+    The result is always decoded from its JSON, and may have dataclasses and Pydantic models that
+    the function's return annotation names. An exception is not saved. A step that writes in a
     Django transaction is saved when that commits. Outside a task, it only calls the function.
 
     Raises:
@@ -304,29 +323,55 @@ async def asleep(name: str, duration: Delay) -> None:
     await wait(ASYNCIO, name, "sleep", duration)
 
 
-async def signal_value(io: Io, name: str, timeout: Delay | None) -> Any:
+async def signal_value(io: Io, name: str, timeout: Delay | None, hint: object) -> Any:
     row = await wait(io, name, "signal", timeout)
     assert row
     # Never unpacked: its sender must not choose which decoders run.
-    return json.loads(row["value"])
+    value = json.loads(row["value"])
+    if hint is None:
+        return value
+    from ._annotations import signal_converter
+
+    try:
+        return signal_converter(hint).load(value, f"Signal {name!r}: the value")
+    except Mismatch as error:
+        raise StepError(str(error)) from error.__cause__
 
 
-def wait_signal(name: str, timeout: Delay | None = None) -> Any:
+@overload
+def wait_signal(name: str, timeout: Delay | None = None) -> Any: ...
+@overload
+def wait_signal(name: str, timeout: Delay | None = None, *, type: type[T]) -> T: ...
+def wait_signal(name: str, timeout: Delay | None = None, *, type: Any = None) -> Any:
     """Suspends the task until it has this signal, and returns the signal's value.
+
+    Args:
+        type: Checks the value, and converts it to this type, such as a dataclass or a Pydantic
+            model. By default, the value is returned as JSON.
 
     Raises:
         WaitTimeout: The timeout has passed. It is 366 days by default and at most.
+        StepError: The value does not fit `type`.
     """
-    return run(signal_value(BLOCKING, name, timeout))
+    return run(signal_value(BLOCKING, name, timeout, type))
 
 
-async def await_signal(name: str, timeout: Delay | None = None) -> Any:
+@overload
+async def await_signal(name: str, timeout: Delay | None = None) -> Any: ...
+@overload
+async def await_signal(name: str, timeout: Delay | None = None, *, type: type[T]) -> T: ...
+async def await_signal(name: str, timeout: Delay | None = None, *, type: Any = None) -> Any:
     """Suspends the task until it has this signal, and returns the signal's value.
+
+    Args:
+        type: Checks the value, and converts it to this type, such as a dataclass or a Pydantic
+            model. By default, the value is returned as JSON.
 
     Raises:
         WaitTimeout: The timeout has passed. It is 366 days by default and at most.
+        StepError: The value does not fit `type`.
     """
-    return await signal_value(ASYNCIO, name, timeout)
+    return await signal_value(ASYNCIO, name, timeout, type)
 
 
 async def child_results(
@@ -346,6 +391,8 @@ async def child_results(
     except (TaskFailed, GroupFailed) as error:
         vars(error)["bessemer_retry"] = False  # A retry would get the same outcome.
         raise
+    except Mismatch as error:
+        raise unfit(f"The wait {name!r}: {error}") from error.__cause__
 
 
 @overload

@@ -14,13 +14,13 @@ from . import _schemas as schemas
 from . import hooks
 from ._batches import send_batches, split
 from ._client import Client
-from ._codec import envelope, unpack
+from ._codec import envelope, is_packed, unpack
 from ._context import default_client
 from ._errors import Error, Rejected, TaskFailed
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import read_steps, uses_django
-from ._options import CallOptions, api_fields, given_options
-from ._values import Duration, check_json, decode, encode, milliseconds
+from ._options import CallOptions, api_fields, check_supersede, given_options
+from ._values import Duration, check_json, decode, encode, find_problem, milliseconds
 from ._wait import Wait
 
 if TYPE_CHECKING:
@@ -34,12 +34,26 @@ LOCAL_POLL_MS = 1000
 ERRORS_READ_MAX, ERRORS_SECONDS_MAX = 100, 5
 
 
-def decode_result(body: bytes, may_be_typed: bool) -> Any:
+def decode_result(body: bytes, may_be_typed: bool, code: str) -> Any:
+    """If the function is defined in this process, its annotation converts the result."""
+    from ._functions import defined  # That module imports this one.
+
     value = decode(body) if body else None
-    return unpack(value) if may_be_typed else value
+    value = unpack(value) if may_be_typed else value
+    function = defined(code)
+    return function._handler.load_result(value) if function else value
+
+
+def failure_of_task(id: str, code: str, state: str, message: str) -> TaskFailed:
+    text = f"Task {id} of {code} ended in state {state}: {message}"
+    failure = TaskFailed(text.removesuffix(": "), id)
+    failure.state = state
+    return failure
 
 
 def with_error(failure: TaskFailed, task: schemas.Task) -> TaskFailed:
+    if task["state"] in ("error", "timed_out", "cancelled"):
+        failure.state, failure.superseded = task["state"], task.get("superseded", False)
     if error := task.get("error"):
         failure.error_type, failure.traceback = error.get("type", ""), error.get("traceback", "")
     if failure.traceback:
@@ -247,30 +261,40 @@ class TaskHandle(Generic[V]):
         """
         return await self._delete(ASYNCIO)
 
-    def retry(self, *, keep_due: bool = False, fresh: bool = False) -> TaskHandle[V]:
+    def retry(
+        self, call: Call[V] | None = None, /, *, keep_due: bool = False, fresh: bool = False
+    ) -> TaskHandle[V]:
         """Runs the latest try again if it has ended, and returns a handle for the retry.
 
         An unfinished try is not duplicated.
 
         Args:
+            call: Other arguments for the job, from `Function.call` of its function. The saved steps
+                stay. A try that is suspended, delayed or waiting gets them without a retry.
             keep_due: A task that was cancelled during its delay keeps its due time.
             fresh: The retry starts without the saved steps and signals.
         """
-        return run(self._retry(BLOCKING, keep_due, fresh))
+        return run(self._retry(BLOCKING, call, keep_due, fresh))
 
-    async def aretry(self, *, keep_due: bool = False, fresh: bool = False) -> TaskHandle[V]:
+    async def aretry(
+        self, call: Call[V] | None = None, /, *, keep_due: bool = False, fresh: bool = False
+    ) -> TaskHandle[V]:
         """Runs the latest try again if it has ended, and returns a handle for the retry.
 
         An unfinished try is not duplicated.
 
         Args:
+            call: Other arguments for the job, from `Function.call` of its function. The saved steps
+                stay. A try that is suspended, delayed or waiting gets them without a retry.
             keep_due: A task that was cancelled during its delay keeps its due time.
             fresh: The retry starts without the saved steps and signals.
         """
-        return await self._retry(ASYNCIO, keep_due, fresh)
+        return await self._retry(ASYNCIO, call, keep_due, fresh)
 
     def signal(self, name: str, value: object = None) -> Any:
         """Sends up to 1 MiB of JSON to the task's `wait_signal`, which may come later.
+
+        The value may also be a dataclass or a Pydantic model, which is sent as its fields.
 
         The first signal of a name wins. The method returns that signal's value, or `None` if the
         token may not read it.
@@ -282,6 +306,8 @@ class TaskHandle(Generic[V]):
 
     async def asignal(self, name: str, value: object = None) -> Any:
         """Sends up to 1 MiB of JSON to the task's `wait_signal`, which may come later.
+
+        The value may also be a dataclass or a Pydantic model, which is sent as its fields.
 
         The first signal of a name wins. The method returns that signal's value, or `None` if the
         token may not read it.
@@ -313,6 +339,10 @@ class TaskHandle(Generic[V]):
         return await send(self.id)
 
     async def _signal(self, io: Io, name: str, value: object) -> Any:
+        if find_problem(value, 0):
+            from ._models import dump_models
+
+            value = dump_models(value, False, f"Signal {name!r}: the value")
         check_json(value, f"Signal {name!r}", "the value")
         body: schemas.SignalTaskRequest = {"name": name, "value": encode(value)}
         stored = await self._at_latest(
@@ -348,14 +378,18 @@ class TaskHandle(Generic[V]):
             task = await self._client._call(io, operations.get_task(again))
         return task
 
-    async def _retry(self, io: Io, keep_due: bool, fresh: bool) -> TaskHandle[V]:
+    async def _retry(
+        self, io: Io, call: Call[V] | None, keep_due: bool, fresh: bool
+    ) -> TaskHandle[V]:
         task = await self._newest(io)
         id, existed = task["id"], True
         # The cluster decides whether an unfinished try can start afresh.
-        if "ended_at_ms" in task or fresh:
+        if "ended_at_ms" in task or fresh or call is not None:
             body: schemas.RetryTaskRequest = {"keep_due": True} if keep_due else {}
             if fresh:
                 body["fresh"] = True
+            if call is not None:
+                body["payload"] = edited_payload(call, task)
             response = await self._client._call(io, operations.retry_task(id, body))
             id, existed = response["id"], response.get("existed", False)
         handle: TaskHandle[V] = TaskHandle(id, client=self._client)
@@ -382,8 +416,8 @@ class TaskHandle(Generic[V]):
             if retry := next_try(task):
                 self._latest = retry
             elif "ended_at_ms" in task:
-                message = f"{subject} ended in state {task['state']}: {task['message']}"
-                raise with_error(TaskFailed(message.removesuffix(": "), task["id"]), task)
+                failure = failure_of_task(task["id"], task["code"], task["state"], task["message"])
+                raise with_error(failure, task)
             else:
                 kind = f"retries {task['original']} and is" if "original" in task else "is"
                 await wait.pause(f"{subject} {kind} {task['state']}; see `bessemer task explain`.")
@@ -392,7 +426,7 @@ class TaskHandle(Generic[V]):
         request = operations.get_task_result(task["id"], stale=stale)
         body = await wait.read(request) if task.get("result_bytes") else b""
         may_be_typed = "group" in task or metadata.is_marked(task.get("tracestate"))
-        return cast("V", decode_result(body, may_be_typed))
+        return cast("V", decode_result(body, may_be_typed, task["code"]))
 
     async def _status(self, io: Io) -> schemas.Task:
         while True:
@@ -425,6 +459,21 @@ class TaskHandle(Generic[V]):
                 return False
 
 
+def edited_payload(call: Call[Any], task: schemas.Task) -> str:
+    from ._functions import defined  # That module imports this one.
+
+    if not isinstance(call, Call):
+        raise TypeError(f"Expected function.call(...), not {type(call).__name__}.")
+    function = defined(call._code)
+    if task["code"] not in (function._names() if function else [call._code]):
+        raise ValueError(f"Task {task['id']} is of {task['code']}, not of {call._code}.")
+    if call._fields or call._key or call._member:
+        raise ValueError("A retry keeps the options of its job. Give it a call without options.")
+    if is_packed(decode(call._payload)["args"]) and not metadata.is_marked(task.get("tracestate")):
+        raise ValueError(f"Task {task['id']} was not submitted with the typed codec. Pass JSON.")
+    return call._payload
+
+
 async def find_task(io: Io, reference: str | int, client: Client) -> TaskHandle[Any] | None:
     if reference == "":
         raise ValueError("A reference cannot be empty.")
@@ -442,6 +491,8 @@ class Call(Generic[V]):
         self._member: str | None = self._fields.pop("member", None)
         self._is_immediate: bool = self._fields.pop("immediate", False)
         self._is_typed: bool = self._fields.pop("is_typed", False)
+        self._is_checked: bool = self._fields.pop("is_checked", False)
+        check_supersede(self._fields)
         # What the submit hooks were given, if they have seen this call.
         self._info: hooks.SubmitInfo | None = None
 
@@ -471,7 +522,9 @@ class Call(Generic[V]):
         return await self._invoke(ASYNCIO, timeout)
 
     def _task(self) -> schemas.NewTask:
-        fields = {"code": self._code, "payload": self._payload, **self._fields}
+        fields: dict[str, Any] = {"code": self._code, "payload": self._payload, **self._fields}
+        if self._is_checked:
+            fields["checked_arguments"] = True
         return cast("schemas.NewTask", fields)
 
     async def _submit(self, io: Io) -> TaskHandle[V]:
@@ -493,7 +546,8 @@ class Call(Generic[V]):
             if Client._substitute or not call._fields.keys() <= INVOKE_OPTIONS:
                 return await (await call._send(io, wait.client))._result(wait)
             try:
-                return cast("V", decode_result(await call._invoke_code(io, wait), self._is_typed))
+                body = await call._invoke_code(io, wait)
+                return cast("V", decode_result(body, self._is_typed, self._code))
             except TaskFailed as failure:
                 await read_errors(wait, [failure])
                 raise
@@ -536,7 +590,7 @@ class Call(Generic[V]):
             parent = fields.get("traceparent") or default_parent(client)
             fields.update(traceparent=parent, tracestate=state)
         outgoing: Call[V] = Call(self._code, self._payload, fields)
-        outgoing._info = info
+        outgoing._info, outgoing._is_checked = info, self._is_checked
         return outgoing
 
 

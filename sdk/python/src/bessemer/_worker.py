@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import functools
 import inspect
 import logging
 import sys
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _callables as callables
 from . import _metadata as metadata
@@ -26,7 +27,7 @@ from ._codec import (
     unpack,
 )
 from ._context import ATTEMPT, Attempt
-from ._errors import PermanentError, SoftTimeout
+from ._errors import Mismatch, PermanentError, SoftTimeout, unfit
 from ._groups import read_results
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import FUNCTION, Journal, Suspended
@@ -38,7 +39,17 @@ from ._soft_timeout import alarm, limited
 from ._values import decode, milliseconds
 from ._wait import Wait
 
+if TYPE_CHECKING:
+    from ._annotations import Annotations
+
 SHAPES_MAX = 32
+# Most functions have no other annotations, and so need not import the conversion.
+PLAIN = (str, int, float, bool, dict, list)
+PLAIN_HINTS = (inspect.Signature.empty, None, "None", *PLAIN, *(one.__name__ for one in PLAIN))
+KINDS: dict[object, str] = {
+    inspect.Parameter.POSITIONAL_ONLY: "positional",
+    inspect.Parameter.KEYWORD_ONLY: "keyword",
+}
 CALLBACK_FIELDS = {"group", "total", "results_dropped"}
 SUSPENSION_CAUGHT = (
     "The task is suspended at %r, so this attempt's result or error is ignored. "
@@ -80,6 +91,11 @@ def open_record(record: dict[str, Any], attempt: Attempt) -> Any:
     return decode(base64.b64decode(body) if encoding.get("stringValue") == "base64" else body)
 
 
+def own_group(attempt: Attempt) -> str | None:
+    """The name under which a task's token may read its own group."""
+    return "@own" if attempt.group and not attempt.is_eager else attempt.group
+
+
 def failure_of(record: dict[str, Any], error: BaseException) -> dict[str, Any]:
     """Logs the error, and returns the message's entry in `batchItemFailures`."""
     if cause_of(error) == "throttled":
@@ -90,6 +106,8 @@ def failure_of(record: dict[str, Any], error: BaseException) -> dict[str, Any]:
 
 
 class Handler:
+    is_batch = False
+
     def __init__(self, name: str, function: Callable[..., Any], settings: Settings) -> None:
         self.name, self.function = name, function
         self.is_typed = settings.get("codec") == "typed"
@@ -99,6 +117,9 @@ class Handler:
         # A decorator below ours may supply arguments, so only its own signature is binding.
         self.outer = callables.signature(function, follow_wrapped=False)
         self.inner = callables.signature(function)
+        self.is_decorated = hasattr(callables.described(function), "__wrapped__")
+        # What a submit passes.
+        self.signature = self.inner
         # Whether the function is called on the event loop.
         self.is_async = callables.is_async(function)
         # A decorator around `async def` may run the coroutine itself, so it is called outside the
@@ -111,6 +132,34 @@ class Handler:
         )
         # Binding costs more than an empty task, and its success does not depend on the values.
         self.valid_shapes: set[tuple[object, ...]] = set()
+
+    @functools.cached_property
+    def annotations(self) -> Annotations | None:
+        """Resolved on first use, because a class may be defined after the function."""
+        hints = [self.inner.return_annotation]
+        hints += [one.annotation for one in self.inner.parameters.values()]
+        if all(hint in PLAIN_HINTS for hint in hints):
+            return None
+        from ._annotations import Annotations
+
+        return Annotations(self)
+
+    def require_shape(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+        try:
+            self.check_shape(len(args), *kwargs)
+        except TypeError as error:
+            raise unfit(f"{error}. {PAYLOAD_FORM}") from None
+
+    def convert(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Arguments:
+        try:
+            return self.annotations.load(args, kwargs) if self.annotations else (args, kwargs)
+        except Mismatch as error:
+            raise unfit(str(error)) from error.__cause__
+
+    def load_result(self, value: Any) -> Any:
+        """Raises Mismatch."""
+        converter = self.annotations and self.annotations.result
+        return converter.load(value, f"{self.name}(): the result") if converter else value
 
     def check_shape(self, count: int, *names: str) -> None:
         if (count, names) not in self.valid_shapes:
@@ -126,11 +175,26 @@ class Handler:
                 reason = str(error)
         raise TypeError(f"{self.name}(): {reason}")
 
-    def arity(self) -> dict[str, int | None]:
+    def describe_arguments(self) -> dict[str, Any] | None:
+        """A worker compares this with the payloads of unfinished tasks."""
         parameters = self.outer.parameters.values()
         named = [one for one in parameters if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)]
-        required = sum(one.default is one.empty for one in named)
-        return {"min": required, "max": len(named) if len(named) == len(parameters) else None}
+        return {
+            "min": sum(one.default is one.empty for one in named),
+            "max": len(named) if len(named) == len(parameters) else None,
+            "parameters": [self.describe_parameter(one) for one in named],
+            "rest": any(one.kind == one.VAR_POSITIONAL for one in parameters),
+            "rest_keywords": any(one.kind == one.VAR_KEYWORD for one in parameters),
+        }
+
+    def describe_parameter(self, parameter: inspect.Parameter) -> dict[str, Any]:
+        fields = {
+            "name": parameter.name,
+            "kind": KINDS.get(parameter.kind),
+            "required": parameter.default is parameter.empty,
+            "schema": self.annotations and self.annotations.schema(parameter.name),
+        }
+        return {name: value for name, value in fields.items() if value}
 
     def handle(self, event: Any, context: Any) -> Any:
         """Returns the result, or for `async def` a coroutine that the loader runs."""
@@ -176,11 +240,7 @@ class Handler:
                     f"{self.name}() got a batch, but its decorator does not set batch. "
                     "Set batch there, or remove it from the manifest."
                 )
-            args, kwargs = await self.arguments(io, event, attempt)
-            try:
-                self.check_shape(len(args), *kwargs)
-            except TypeError as error:
-                raise PermanentError(f"{error}. {PAYLOAD_FORM}") from None
+            args, kwargs = await self.fitting(io, event, attempt, own_group(attempt))
             return await self.call(attempt, args, kwargs, self.run_durable)
         if len(records) == 1:
             return await self.deliver(records[0], new_attempt())
@@ -194,23 +254,29 @@ class Handler:
 
     async def deliver(self, record: dict[str, Any], attempt: Attempt) -> Any:
         body = open_record(record, attempt)
-        return await self.call(attempt, [body] if self.takes_event else [], {}, self.run_plain)
+        args, kwargs = self.convert([body] if self.takes_event else [], {})
+        return await self.call(attempt, args, kwargs, self.run_plain)
 
-    async def arguments(
-        self, io: Io, event: Any, attempt: Attempt, has_joined: bool = False
-    ) -> Arguments:
-        """A callback never joins another task's call, whose token would read the wrong group."""
+    async def fitting(self, io: Io, event: Any, attempt: Attempt, group: str | None) -> Arguments:
+        """The converted arguments. If the event is that of a callback, `group` has its results."""
+        try:
+            args, kwargs = await self.arguments(io, event, attempt, group)
+        except (PermanentError, TypeError) as error:
+            raise unfit(str(error)) from None
+        self.require_shape(args, kwargs)
+        return self.convert(args, kwargs)
+
+    async def arguments(self, io: Io, event: Any, attempt: Attempt, group: str | None) -> Arguments:
         # A schedule cannot carry the marker, but its payload is never a stranger's.
         is_marked = metadata.is_marked(attempt._variables.get("TRACESTATE"))
         if given := envelope(event, is_marked or "SCHEDULE_ID" in attempt._variables):
             return given
         fields = event if isinstance(event, dict) else {}
-        if attempt.group and not has_joined and CALLBACK_FIELDS <= fields.keys():
+        if group and CALLBACK_FIELDS <= fields.keys():
             payload = fields.get("payload") or '{"args": []}'
             args, kwargs = envelope(decode(payload), True) or ([decode(payload)], {})
             if self.takes_event:
-                name = attempt.group if attempt.is_eager else "@own"
-                args = [await read_results(Wait(io, attempt.client, None), name), *args]
+                args = [await read_results(Wait(io, attempt.client, None), group), *args]
             return args, kwargs
         if fields.get("detail-type") == "Scheduled Event":
             return [], {}
@@ -309,9 +375,12 @@ class Handler:
 
     def encode_result(self, result: Any, attempt: Attempt) -> Any:
         """A caller without the codec gets the JSON forms alone."""
-        if result is None or type(result) in (int, bool):
+        converter = self.annotations and self.annotations.result
+        if result is None or (type(result) in (int, bool) and not converter):
             return result  # These need neither a check nor the codec.
         try:
+            if converter:
+                result = converter.dump(result, f"{self.name}(): the result")
             packed = pack(result, self.is_typed)
             check_flat(packed["value"], f"{self.name}()", "the result", self.is_typed)
         except TypeError as error:

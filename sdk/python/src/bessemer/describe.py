@@ -12,7 +12,7 @@ from typing import Any
 
 from . import __version__
 from ._config import DESCRIBING
-from ._discovery import collect, is_defined_here, location
+from ._discovery import arguments_of, collect, is_defined_here, location
 from ._errors import ConfigurationError
 from ._functions import EXTRA_POOLS, Function
 from ._imports import missing_imports
@@ -47,13 +47,8 @@ def functions(modules: list[str]) -> list[dict[str, Any]]:
     except ConfigurationError as error:
         sys.exit(str(error))
     return [
-        {
-            **about(function),
-            "handler": handler,
-            "settings": function._settings,
-            "arguments": function._handler.arity(),
-        }
-        for handler, function in found.values()
+        {**about(one), "handler": handler, "settings": one._settings, **arguments_of(one)}
+        for handler, one in found.values()
     ]
 
 

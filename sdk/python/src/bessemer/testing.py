@@ -3,16 +3,19 @@
 The modes `testing.eager` and `testing.record` need no cluster. A mode applies to all threads and
 all clients in the process, and differs from a cluster in these ways:
 
-- It ignores delays, sleeps, `expires`, `timeout`, limits, pauses, retention and the manifest.
+- It ignores delays, `expires`, `timeout`, limits, costs, pauses, retention and the manifest.
+- It cannot interrupt a running function. It refuses a cancelled one's steps and submits instead.
+- `wait_tasks` runs the children inside the call, and suspends the job only if one of them waits.
 - A batch has only items of one group or one `submit_all`, and never waits. Retries run alone.
 - It stores schedules, but never runs them.
-- Using a queue raises an error.
+- Using a queue or retrying a job by hand raises an error.
 - `soft_timeout` interrupts a synchronous function only if that runs in the main thread.
 """
 
 from __future__ import annotations
 
 import contextlib
+import http.client
 import json
 import os
 import select
@@ -21,6 +24,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from unittest import mock
@@ -28,43 +32,74 @@ from unittest import mock
 from . import _context
 from ._client import Client
 from ._eager import EagerClient
-from ._eager import Submitted as Submitted
+from ._eager_jobs import Submitted as Submitted
 from ._errors import ConfigurationError, Error
+from ._io import ASYNCIO, BLOCKING, run
+from ._values import Duration, milliseconds
 
 START_SECONDS_MAX = 90
 STOP_SECONDS_MAX = 40
 COMMAND_SECONDS_MAX = 600
+POLL_SECONDS = 0.05
+
+
+class Eager(list[Submitted]):
+    """The list of the tasks that were submitted in `testing.eager`, with the test's clock."""
+
+    _client: EagerClient
+
+    def advance(self, duration: Duration) -> None:
+        """Lets time pass for the suspended jobs, and runs those whose sleep or timeout is over.
+
+        They run in the order of their times, so a job may pass several waits. The clocks that the
+        functions read, such as `datetime.now`, do not change.
+        """
+        run(self._client.advance(BLOCKING, milliseconds(duration, "duration")))
+
+    async def aadvance(self, duration: Duration) -> None:
+        """Lets time pass for the suspended jobs, and runs those whose sleep or timeout is over.
+
+        They run in the order of their times, so a job may pass several waits. The clocks that the
+        functions read, such as `datetime.now`, do not change.
+        """
+        await self._client.advance(ASYNCIO, milliseconds(duration, "duration"))
 
 
 @contextlib.contextmanager
 def eager(
     *, propagate: bool = False, signals: Mapping[str, object] | None = None
-) -> Iterator[list[Submitted]]:
-    """In a `with` block, runs each task inside its submit. It yields the list of submitted tasks.
+) -> Iterator[Eager]:
+    """In a `with` block, runs each task inside its submit. It yields a `testing.Eager`.
 
     Serialization, hooks, retries and groups all take effect, and `breakpoint()` works. If a task
     fails, the failure is logged, and `TaskHandle.result` raises it.
+
+    A job that sleeps or waits for a signal is suspended, and continues inside `TaskHandle.signal`
+    or `testing.Eager.advance`. A wait for its result or stream skips its sleeps, unless the timeout
+    is 0. Without a timeout, that also lets its other waits time out, if they have a timeout. If the
+    job still cannot end, the wait raises `ResultTimeout` at once.
 
     If synchronous code submits an `async def` function, the task runs on an event loop that lasts
     as long as the process, so connection pools work from one test to the next. With `asubmit` or
     `ainvoke`, the task runs on the caller's loop.
 
     Args:
-        propagate: The submit itself raises the original exception of the job's last task.
-        signals: The signals that every task gets, by name. A wait for another signal times out at
-            once, or raises `StepError` if it has no timeout.
+        propagate: The call that has run the job, such as its submit, raises the original exception
+            of the job's last task. It does so after the job's hook has run.
+        signals: The signals that every task gets at once, by name.
     """
-    client = EagerClient(runs=True, propagate=propagate, signals=dict(signals or {}))
-    with mock.patch.object(Client, "_substitute", client):
-        yield client.calls
+    calls = Eager()
+    calls._client = EagerClient(calls, runs=True, propagate=propagate, signals=dict(signals or {}))
+    with mock.patch.object(Client, "_substitute", calls._client):
+        yield calls
 
 
 @contextlib.contextmanager
 def record() -> Iterator[list[Submitted]]:
     """In a `with` block, records each task and runs none. It yields the list of submitted tasks."""
-    client = EagerClient(runs=False, propagate=False)
-    with mock.patch.object(Client, "_substitute", client):
-        yield client.calls
+    calls: list[Submitted] = []
+    with mock.patch.object(Client, "_substitute", EagerClient(calls, runs=False, propagate=False)):
+        yield calls
 
 
 class LocalCluster:
@@ -91,6 +126,49 @@ class LocalCluster:
         if done.returncode:
             raise Error(f"`bessemer {' '.join(arguments)}` failed:\n{done.stdout}{done.stderr}")
         return done.stdout
+
+    @contextlib.contextmanager
+    def worker(self, *arguments: str) -> Iterator[None]:
+        """In a `with` block, runs `bessemer worker` with these arguments, as in `worker("tasks")`.
+
+        The worker has this process's interpreter, `sys.path`, environment and output. The block
+        starts when the worker is ready, and its end interrupts the running tasks.
+
+        Raises:
+            Error: The worker did not start.
+        """
+        given = {one.partition("=")[0] for one in arguments}
+        defaults = {"--drain-secs": "0"} | ({} if "--" in given else {"--python": sys.executable})
+        options = [f"{name}={value}" for name, value in defaults.items() if name not in given]
+        port = free_port()
+        environment = {
+            **os.environ,
+            "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path)),
+            "BESSEMER_OPS_LISTEN": f"127.0.0.1:{port}",
+        }
+        command = [self._binary, "worker", *options, *arguments]
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, env=environment)
+        try:
+            deadline = time.monotonic() + START_SECONDS_MAX
+            while not is_ready(port):
+                if process.poll() is not None or time.monotonic() > deadline:
+                    shown = " ".join(["bessemer worker", *arguments])
+                    raise Error(f"`{shown}` did not start. Its output has the reason.")
+                time.sleep(POLL_SECONDS)
+            yield
+        finally:
+            stop(process)
+
+
+def is_ready(port: int) -> bool:
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=START_SECONDS_MAX)
+    try:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status == 200
+    except (OSError, http.client.HTTPException):
+        return False
+    finally:
+        connection.close()
 
 
 def free_port() -> int:

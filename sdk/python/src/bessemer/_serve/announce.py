@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from types import ModuleType
 from typing import Any
 
-from .._discovery import collect, is_defined_here, location
+from .._discovery import arguments_of, collect, is_defined_here, location
 from .._errors import ConfigurationError
 from .._functions import DEFINED, EXTRA_POOLS, Function
 from .._options import manifest_settings
@@ -30,6 +30,8 @@ class Announced(Functions):
             raise TypeError(f"Expected a list of task functions or modules, not {given!r}.")
         self.concurrency = concurrency
         self.by_name = {name: one for name, (_, one) in collect(labelled(given)).items()}
+        self.by_any_name = {name: one for one in self.by_name.values() for name in one._names()}
+        self.by_any_name.update(self.by_name)
         if not self.by_name:
             others = ", ".join(sorted({str(one.__module__) for one in DEFINED.values()}))
             raise ConfigurationError(
@@ -50,10 +52,10 @@ class Announced(Functions):
         return name
 
     def load(self, name: str) -> Callable[[Any, Context], Any]:
-        return self.by_name[name]._handler.handle
+        return self.by_any_name[name]._handler.handle
 
     def load_shared(self, name: str) -> tuple[Callable[[Any, Context], Any], bool]:
-        return self.load(name), self.by_name[name]._handler.is_async
+        return self.load(name), self.by_any_name[name]._handler.is_async
 
 
 def labelled(given: Iterable[object]) -> Iterator[tuple[str, object]]:
@@ -71,6 +73,7 @@ def labelled(given: Iterable[object]) -> Iterator[tuple[str, object]]:
 
 def announcement(function: Function[..., Any, Any]) -> dict[str, Any]:
     fields = {"name": function.name, "settings": manifest_settings(function._settings)}
+    fields.update(arguments_of(function))
     where = location(function)
     # Code from `python -c` or a notebook has no file that the worker could read.
     return {**fields, **where} if os.path.isfile(where.get("file", "")) else fields

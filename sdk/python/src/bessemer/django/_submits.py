@@ -18,7 +18,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 
 from .._batches import send_batches
 from .._client import Client
-from .._functions import DEFINED
+from .._functions import defined
 from .._io import ASYNCIO, Io
 from .._tasks import common_client
 from ..outbox._format import NotCarried, Row
@@ -109,7 +109,7 @@ class Submission:
         """The queries of an eager `async def` must run in the thread of the test's transaction."""
         if Client._substitute and not asyncio._get_running_loop():
             codes = {task["code"] for one in self.prepared.requests for task in one.tasks()}
-            if any(code in DEFINED and DEFINED[code]._handler.is_async for code in codes):
+            if any(one and one._handler.is_async for one in map(defined, codes)):
                 return lambda operation: async_to_sync(operation)(ASYNCIO)
         return wait_blocking
 

@@ -11,21 +11,26 @@ from typing import Any, NamedTuple
 from .._client import LOG
 from .._request import Request, segment
 
-# Only a row with an inherited key or an early id has version 2, so older sweepers send the others.
 VERSIONS = (1, 2)
+# Only a row with one of these or an inherited key has version 2, so older sweepers send the others.
+NEWER_FIELDS = {"early_id", "checked_arguments", "supersede", "cost", "limit_costs"}
 KEY_PREFIX = "bessemer-outbox:"
 
 TASK_FIELDS = {
     *("code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"),
     *("traceparent", "tracestate", "accept_unknown", "inherited_key"),
+    *("checked_arguments", "cost", "limit_costs"),
 }
-SINGLE_FIELDS = {*TASK_FIELDS, "expires_ms", "unique", "once", "reference", "early_id"}
+SINGLE_FIELDS = {*TASK_FIELDS, "expires_ms", "unique", "supersede", "once", "reference", "early_id"}
 MEMBER_FIELDS = {*TASK_FIELDS, "name"}
 GROUP_FIELDS = {
     *("name", "tasks", "seal"),
     *("then", "then_payload", "then_inherited_key", "callback_on_success"),
 }
-UNORDERED = "Rows are sent in any order, so a late one could overwrite newer arguments."
+UNORDERED = (
+    "Rows are sent in any order, so a late one could overwrite newer arguments. "
+    "To let the newest job win, use supersede."
+)
 REASONS = {
     "replace": UNORDERED,
     "delay_max": UNORDERED,
@@ -83,7 +88,8 @@ def new_row(project: str, requests: Sequence[Request[Any]], key: str | None = No
     bodies = [with_inherited_key(one.body, key) if key else one.body for one in requests]
     tasks = [task for request in requests for task in request.tasks()]
     early_ids = [task["early_id"] for task in tasks if "early_id" in task]
-    version = 1 if bodies == [one.body for one in requests] and not early_ids else 2
+    is_newer = any(task.keys() & NEWER_FIELDS for task in tasks)
+    version = 1 if bodies == [one.body for one in requests] and not is_newer else 2
     reference = early_ids[0] if len(early_ids) == 1 else None
     stored = [
         {"path": one.path[1:], "body": body, **({"trace": one.trace} if one.trace else {})}
