@@ -28,6 +28,29 @@ def %(name)s(document: Document%(parameter)s):
 def clean_up(error, document: Document%(parameter)s):
     note(f"cancelled {document.title}")
 """
+PARENT = {
+    "tasks.py": """
+import bessemer
+
+@bessemer.task(name="%s", aliases=%s)
+def child(text):
+    return text.upper()
+
+@bessemer.task
+def ingest(document):
+    parts = bessemer.wait_tasks("parts", [child.call(document["title"])])
+    return [*parts, bessemer.wait_signal("approved")]
+""",
+    "tasks.mjs": """
+import { current, task } from "bessemer";
+
+export const child = task("%s", { aliases: %s }, (text) => text.toUpperCase());
+export const ingest = task("ingest", async ({ title }) => {
+  const parts = await current().waitTasks("parts", [child.prepare(title)]);
+  return [...parts, await current().waitSignal("approved")];
+});
+""",
+}
 RENAMED = {"name": "process", "settings": "aliases=['ingest']"}
 
 
@@ -86,6 +109,25 @@ class Rename(Base):
         wait_until("the hook", 60, lambda: "cancelled b" in self.notes())
         self.assertRegex(self.output("task", "lineage", second), r"ingest\.on_cancel.* on_cancel ")
         self.assertEqual(self.notes().count("summarized"), 3)
+
+    def rename_a_child(self, module: str) -> None:
+        def release(name: str, aliases: list[str]) -> Worker:
+            (self.work / module).write_text(PARENT[module] % (name, aliases))
+            return self.start(module, "--app", "shop").ready()
+
+        old = release("split", [])
+        task = self.suspended("a")
+        old.prints(": approved").stop()
+        release("divide", ["split"])
+        self.approve(task)
+        self.assertEqual(self.result(task), ["A", "Ada"])
+
+    def test_a_python_parent_finds_the_children_of_a_former_name(self) -> None:
+        self.rename_a_child("tasks.py")
+
+    def test_a_node_parent_finds_the_children_of_a_former_name(self) -> None:
+        self.use_node()
+        self.rename_a_child("tasks.mjs")
 
     def test_a_deploy_warns_and_prunes_only_what_no_job_needs(self) -> None:
         def deploy(*options: str, status: int = 0, **changes: str) -> str:
