@@ -1,6 +1,8 @@
 """The page of a task with durable steps."""
 
+import pathlib
 import shlex
+import tempfile
 
 from console_support import expect
 from work_support import WorkTest
@@ -14,6 +16,14 @@ def post(path, **body):
     return json.load(urllib.request.urlopen(request))
 post("steps", name="<b>charge", value=json.dumps({"receipt": "r" * 300, "last": "the end"}))
 sys.exit(post("waits", name="approved", kind="signal")["state"] == "open")
+"""
+NEEDS_LANGUAGE = """
+class Unfit(Exception):
+    bessemer_cause, bessemer_retry = "unfit", False
+
+def handler(event, context):
+    if "language" not in event:
+        raise Unfit("language is missing")
 """
 
 
@@ -80,3 +90,32 @@ class Steps(WorkTest):
         fresh = self.opened("tasks", kept["id"])
         self.until(lambda: "wait" in self.api("GET", f"tasks/{fresh}"))
         self.api("POST", f"tasks/{fresh}/cancel", {})
+
+    def test_a_job_whose_arguments_do_not_fit_is_edited_in_place(self) -> None:
+        source = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "app.py"
+        source.write_text(NEEDS_LANGUAGE)
+        hook = ["--on-cancel", "queue:cancelled"]
+        self.cli("code", "upload", "ingest", str(source), "--handler", "app.handler", *hook)
+        (task,) = self.submit("ingest", payload="{}", checked_arguments=True, cost=1800)
+
+        def pause_if_unfit() -> bool:
+            # An edit is refused while a worker tries the job again.
+            self.api("POST", "codes/ingest/pause", {})
+            if not (is_unfit := "unfit" in self.api("GET", f"tasks/{task}")):
+                self.api("POST", "codes/ingest/resume", {})
+            return is_unfit
+
+        self.until(lambda: "unfit" in self.api("GET", f"tasks/{task}") and pause_if_unfit())
+        page = self.open("code/ingest/settings", role="member")
+        expect(page.get_by_text("On cancel", exact=True)).to_be_visible()
+        page.goto(self.url(f"tasks/{task}"))
+        expect(page.get_by_text("Arguments do not fit", exact=True)).to_be_visible()
+        expect(page.get_by_text("1800", exact=True)).to_be_visible()
+        self.button("Edit and retry").click()
+        expect(self.dialog()).to_contain_text("language is missing")
+        self.check_page()
+        self.field("Payload").fill('{"language": "en"}')
+        self.confirm("Run task")
+        self.expect_no_dialog()
+        self.api("POST", "codes/ingest/resume", {})
+        self.assertEqual(self.ended(task)["state"], "complete")
