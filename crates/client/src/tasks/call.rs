@@ -212,8 +212,8 @@ impl Project {
         Ok(handles.map(|(id, existed)| TaskHandle::new(self, id, existed)).collect())
     }
 
-    /// `checked_arguments` is part of what an idempotency key identifies, and the key's first submit
-    /// may have come from a client that did not set it.
+    /// `checked_arguments` is part of what an idempotency key identifies, and the key's first
+    /// submit may have come from a client that did not set it.
     async fn submit_or_repeat(
         &self,
         mut request: latest::SubmitTasksRequest,

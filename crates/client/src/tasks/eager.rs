@@ -26,8 +26,8 @@ const REQUESTED_RETRIES_MAX: u32 = 100;
 ///
 /// Arguments, results, steps and items are serialized as in production. A failed job is retried by
 /// its `retries`, without the delay, and then its [`on_failure`](Router::on_failure) runs. Sleeps
-/// are skipped, and timeouts and limits are ignored. Logs go to standard error. There is no cluster,
-/// so [`Context::project`](super::Context::project) fails.
+/// are skipped, and timeouts and limits are ignored. Logs go to standard error. There is no
+/// cluster, so [`Context::project`](super::Context::project) fails.
 ///
 /// ```
 /// use bessemer_client::tasks::{Eager, Router, StreamEvent, Task};

@@ -1,7 +1,7 @@
 //! The hooks `on_failure` and `on_cancel`: functions that get a job's error and its arguments.
 //!
 //! Invariant: a hook is a function of its own, named `JOB.on_failure` or `JOB.on_cancel`, and the
-//! settings of its job name it. The cluster creates its task, so it also covers a job that was lost.
+//! settings of its job name it. The cluster creates its task, so it also covers a lost job.
 
 use std::convert::identity;
 use std::fmt;
