@@ -411,7 +411,7 @@ export class TaskHandle<R = unknown> {
   /** The newest task that was submitted with this reference, if one is retained. */
   static find(reference: string, options?: { client?: Client }): Promise<TaskHandle | undefined>;
   readonly id: string;
-  /** Whether a submit with `unique`, `once` or `supersede` found this task instead of creating it. */
+  /** Whether `unique`, `once` or `supersede` made the submit return an earlier task. */
   readonly existed: boolean;
   /**
    * Returns the result of the job's last try, and keeps waiting through outages of the cluster. It
@@ -447,8 +447,9 @@ export class TaskHandle<R = unknown> {
    * `keepDue`, a task that was cancelled during its delay keeps its due time. With `fresh`, saved
    * steps run again.
    *
-   * `args` replaces the job's arguments, and keeps its saved steps. A try that is suspended, delayed
-   * or waiting gets them in place. For a superseded job, it returns the newest job, with `existed`.
+   * `args` replaces the job's arguments, and keeps its saved steps. A try that is suspended,
+   * delayed or waiting gets them in place. For a superseded job, it returns the newest job, with
+   * `existed`.
    */
   retry(options?: {
     keepDue?: boolean;
@@ -493,20 +494,15 @@ export interface ListFilter extends TaskFilter {
 /**
  * Deletes the finished jobs that match the filter, as `TaskHandle.delete` does. The token also
  * needs `read`. The call is not atomic, and is safe to repeat after an error.
+ *
+ * With `cancel`, it first cancels the unfinished jobs. Their hooks do not run, so nothing copies
+ * their data. It waits up to `waitMs` for the jobs that cannot be deleted yet, and then reports
+ * them in `kept`. The default is 30,000 with `cancel`, and otherwise 0.
  */
-export function deleteTasks(filter: TaskFilter, options?: DeleteOptions): Promise<Deletion>;
-
-/** The options of `deleteTasks`. */
-export interface DeleteOptions {
-  /** Cancels the unfinished jobs first. Their hooks do not run, so nothing copies their data. */
-  cancel?: boolean;
-  /**
-   * How long to wait for the jobs that cannot be deleted yet, before they are reported in `kept`.
-   * Default: 30,000 with `cancel`, and otherwise 0.
-   */
-  waitMs?: number;
-  client?: Client;
-}
+export function deleteTasks(
+  filter: TaskFilter,
+  options?: { cancel?: boolean; waitMs?: number; client?: Client },
+): Promise<Deletion>;
 
 /**
  * A task must match all of these, and none may be undefined or empty. `deleteTasks` requires at
@@ -1276,20 +1272,23 @@ export const testing: Testing;
  */
 export interface Testing {
   /**
-   * Runs each job inside its submit, until it ends or is suspended. A suspended job continues inside
-   * the `signal` or `advance` that ends its wait. `signals` has values that every `waitSignal` gets
-   * at once, by name. With `propagate`, the call that ran a job throws its last try's error, after
-   * the job's hook has run.
+   * Runs each job inside its submit, until it ends or is suspended. A suspended job continues
+   * inside the `signal` or `advance` that ends its wait. `signals` has values that every
+   * `waitSignal` gets at once, by name. With `propagate`, the call that ran a job throws its last
+   * try's error, after the job's hook has run.
    *
-   * `result`, `invoke` and `stream` never hang. They skip the sleeps of that job and its children.
-   * Without `timeoutMs`, they also let the waits that have a timeout time out. Otherwise they throw
-   * `ResultTimeout` at once, which names the signal, and the job stays suspended.
+   * `calls.advance(ms)` lets time pass for the waits. It ends the sleeps and timeouts that become
+   * due, in order, and runs their jobs. `Date.now()` does not change.
+   *
+   * `result`, `invoke` and `stream` never hang. They skip the sleeps of that job and its children,
+   * unless `timeoutMs` is 0. Without `timeoutMs`, they also let the waits that have a timeout time
+   * out. Otherwise they throw `ResultTimeout` at once, and the job stays suspended.
    *
    * Delays, retry delays, `expiresMs`, timeouts, limits and costs are ignored. Schedules never run.
    * Queues and manual retries need a cluster.
    */
   eager(
-    test: (calls: Eager) => unknown,
+    test: (calls: Submitted[] & { readonly advance: (ms: number) => Promise<void> }) => unknown,
     options?: { propagate?: boolean; signals?: Record<string, unknown> },
   ): Promise<Submitted[]>;
   /** Records the submitted tasks, and runs none. */
@@ -1303,15 +1302,6 @@ export interface Testing {
    * `configure` or the environment selects. A `Client` with a `url` of its own is not changed.
    */
   worker(...args: string[]): Promise<TestWorker>;
-}
-
-/** What `testing.eager` passes to the test: the submitted tasks, and the clock of their waits. */
-export interface Eager extends Array<Submitted> {
-  /**
-   * Lets this much time pass for the waits. It ends the sleeps and timeouts that become due, in
-   * order, and runs their jobs. `Date.now()` does not change.
-   */
-  readonly advance: (ms: number) => Promise<void>;
 }
 
 /** A running worker and its cluster, from `testing.worker`. */

@@ -1,6 +1,6 @@
 // Checks that arguments fit their function, at the submit and before the call.
-// Invariant: arguments that `fitsAtSubmit` has accepted are also accepted by `fitAtCall` of the same
-// function, so a checked task that does not fit was submitted for another release.
+// Invariant: arguments that `fitsAtSubmit` has accepted are also accepted by `fitAtCall` of the
+// same function, so a checked task that does not fit was submitted for another release.
 
 const { unfit } = require("./errors.js");
 const { decodeArguments } = require("./json.js");

@@ -42,7 +42,7 @@ const { imported, tasksOf, waitingForms } = require("./unregistered.js");
  * @property {string} [token] Replaces the client's.
  * @property {number} [timeoutMs] Replaces the client's.
  * @property {number} [waitMs] How long the node holds a long poll; added to the timeouts.
- * @property {boolean} [hasDeadline] Whether the wait that a long poll belongs to has a timeout.
+ * @property {number} [totalMs] The timeout of the whole wait that a long poll belongs to.
  * @property {{ traceparent?: string, tracestate?: string }} [trace] Replaces the attempt's.
  * @property {AbortSignal} [signal] Abandons the request.
  * @property {AbortSignal} [stop] Ends the retries, but awaits the response that is in flight.

@@ -91,7 +91,7 @@ function outboxSweeper() {
 /** @param {string[]} modules */
 async function describe(modules) {
   const catalog = new Catalog();
-  /** @type {(Location & { name: string, handler: string, settings: object, arguments?: object })[]} */
+  /** @type {({ name: string } & Record<string, unknown>)[]} */
   const functions = [];
   const found = [];
   /** The module whose import has defined each hook. @type {Map<Function, string>} */

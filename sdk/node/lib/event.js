@@ -12,7 +12,10 @@ const operations = require("./operations.js");
 /** @import { Variables } from "./context.js" */
 /** @import { Definition } from "./definitions.js" */
 
-/** Another release may know the types that this one lacks. @type {<T>(name: string, run: () => T) => T} */
+/**
+ * Another release may know the types that this one lacks.
+ * @type {<T>(name: string, run: () => T) => T}
+ */
 function orUnfit(name, run) {
   try {
     return run();
@@ -46,7 +49,8 @@ async function decodeEvent({ name, needsArgument }, event, variables) {
 
 /**
  * The error of the job that has ended, followed by the arguments that its function got.
- * @type {(name: string, job: Definition, event: unknown, variables: Variables) => Promise<unknown[]>}
+ * @type {(name: string, job: Definition, event: unknown, variables: Variables) =>
+ *   Promise<unknown[]>}
  */
 async function hookArguments(name, job, event, { BESSEMER_ENDED, TRACESTATE }) {
   if (!BESSEMER_ENDED) {

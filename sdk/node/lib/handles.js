@@ -38,6 +38,7 @@ class Wait {
     this.subject = subject;
     this.client = client;
     this.signal = options.signal;
+    this.totalMs = options.timeoutMs;
     this.deadline = performance.now() + (options.timeoutMs ?? Infinity);
   }
 
@@ -55,7 +56,7 @@ class Wait {
   sendOptions(waitMs) {
     const spareMs = Math.max(0, this.deadline - performance.now() - waitMs);
     const timeoutMs = spareMs < POLL_MS_MAX ? spareMs + GRACE_MS : undefined;
-    return { waitMs, timeoutMs, signal: this.signal, hasDeadline: this.deadline < Infinity };
+    return { waitMs, timeoutMs, signal: this.signal, totalMs: this.totalMs };
   }
 
   /**
@@ -219,7 +220,7 @@ async function readJournal(id, read) {
 }
 
 /**
- * The payload for a retry with other arguments. The task keeps the codec that it was submitted with.
+ * The payload for a retry with other arguments. The task keeps its codec.
  * @param {api.schemas.Task} task @param {readonly unknown[]} args
  */
 function editedPayload({ code, tracestate }, args) {

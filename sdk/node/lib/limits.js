@@ -129,8 +129,8 @@ class Limit {
   }
 
   /**
-   * Replaces each `Limit` of a function by its name, and returns the declarations as `shared_limit`.
-   * For an array, that is an array too, with null for a name.
+   * Replaces each `Limit` of a function by its name, and returns the declarations as
+   * `shared_limit`. For an array, that is an array too, with null for a name.
    * @param {Settings} settings
    */
   static split(settings) {

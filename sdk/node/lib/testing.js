@@ -23,9 +23,10 @@ async function during(mode, calls, test) {
 const testing = {
   async eager(test, options = {}) {
     const mode = new Eager(true, check("eager", options, { propagate: FLAG, signals: OBJECT }));
-    // It is not enumerable, so that the list equals a plain array.
-    Object.defineProperty(mode.calls, "advance", { value: mode.advance.bind(mode) });
-    return during(mode, /** @type {api.Eager} */ (mode.calls), test);
+    const calls = Object.assign(mode.calls, { advance: mode.advance.bind(mode) });
+    // The list must equal a plain array.
+    Object.defineProperty(calls, "advance", { enumerable: false });
+    return during(mode, calls, test);
   },
   record(test) {
     const mode = new Eager(false);

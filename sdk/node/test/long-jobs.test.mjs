@@ -78,6 +78,7 @@ eagerly("advance ends the waits in order, also those that begin meanwhile", asyn
   });
   const [slow, fast] = await submitAll([nap.prepare("slow", 30), nap.prepare("fast", 20)]);
   await slow.signal("early", "kept");
+  await assert.rejects(fast.result({ timeoutMs: 0 }), /is in the sleep sleep-1/);
   await advance(59);
   assert.deepEqual(log, ["fast1", "slow1", "fast2"]);
   await assert.rejects(fast.signal("late"), { code: "WaitTimedOut" });

@@ -94,10 +94,10 @@ class Eager {
   }
 
   /** @param {Json} request @param {Job | undefined} caller @param {SendOptions} options */
-  async #longPoll({ kind, name, action, query }, caller, { hasDeadline }) {
+  async #longPoll({ kind, name, action, query }, caller, { totalMs }) {
     const jobs = this.#jobs;
     const job = kind === "tasks" ? this.#find(name) : undefined;
-    const wait = { caller, hasDeadline, offered: new Set() };
+    const wait = { caller, totalMs, offered: new Set() };
     for (;;) {
       /** @type {Json} */
       let value;

@@ -16,7 +16,10 @@ const { EagerStreams } = require("./streams.js");
 /** @import * as api from "../api.js" */
 /** @import { Definition } from "../definitions.js" */
 /** @typedef {Record<string, any>} Json */
-/** Either of them is final, and stops the job's token. @typedef {"superseded" | "deleted"} Revoked */
+/**
+ * Either of them is final, and stops the job's token.
+ * @typedef {"superseded" | "deleted"} Revoked
+ */
 /**
  * @typedef {object} Job
  * @property {string} id That of its first try.
@@ -150,7 +153,10 @@ class EagerJobs {
     this.byId.set(job.task.id, job);
   }
 
-  /** Lets a new or delayed job run, unless an earlier one of its value must end. @param {Job} job */
+  /**
+   * Lets a new or delayed job run, unless an earlier one of its value must end.
+   * @param {Job} job
+   */
   start(job) {
     if (hasEnded(job) || job.running) return;
     for (const field of ["wait", "unfit", "after"]) delete job.task[field];
@@ -179,7 +185,10 @@ class EagerJobs {
     if (group) this.groups.cancel(group, job.revoked);
   }
 
-  /** Ends the latest try, and with it the job. @type {(job: Job, state: string, more?: Json) => void} */
+  /**
+   * Ends the latest try, and with it the job.
+   * @type {(job: Job, state: string, more?: Json) => void}
+   */
   #end(job, state, more) {
     for (const field of ["wait", "unfit", "after"]) delete job.task[field];
     Object.assign(job.task, { state, ended_at_ms: Date.now(), ...more });
@@ -247,7 +256,10 @@ class EagerJobs {
     return calls.reverse();
   }
 
-  /** Starts an attempt of each job. @type {(definition: Definition, jobs: Job[], caller?: Job) => Promise<unknown>[]} */
+  /**
+   * Starts an attempt of each job.
+   * @type {(definition: Definition, jobs: Job[], caller?: Job) => Promise<unknown>[]}
+   */
   #call(definition, jobs, caller) {
     const attempts = jobs.map((job) => this.#begin(definition, job, caller));
     const [{ event, variables }] = attempts;
@@ -331,7 +343,10 @@ class EagerJobs {
     else console.error(`Task ${task.id} of ${task.code} failed:`, thrown);
   }
 
-  /** A successor has newer arguments, so it stands in for the retry. @type {(job: Job, failure: Json) => void} */
+  /**
+   * A successor has newer arguments, so it stands in for the retry.
+   * @type {(job: Job, failure: Json) => void}
+   */
   #retry(job, failure) {
     const successor = job.successors.find((one) => !hasEnded(one));
     const again = successor?.task.id ?? this.newId();

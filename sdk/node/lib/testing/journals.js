@@ -32,7 +32,10 @@ class EagerJournals {
     return rows;
   }
 
-  /** Returns the row that has the name already, if there is one. @type {(job: Job, fields: Json) => Json} */
+  /**
+   * Returns the row that has the name already, if there is one.
+   * @type {(job: Job, fields: Json) => Json}
+   */
   #add(job, fields) {
     const rows = this.rowsOf(job);
     const row = rows.get(fields.name) ?? { ...fields, created_at_ms: this.#jobs.now() };

@@ -6,7 +6,10 @@ const { hasEnded } = require("./jobs.js");
 
 /** @import { EagerJobs, Job } from "./jobs.js" */
 
-/** The unfinished ones of these jobs, and of all that they wait for. @type {(jobs: EagerJobs, awaited: Iterable<Job>) => Job[]} */
+/**
+ * The unfinished ones of these jobs, and of all that they wait for.
+ * @type {(jobs: EagerJobs, awaited: Iterable<Job>) => Job[]}
+ */
 function unfinished(jobs, awaited) {
   const found = new Set(awaited);
   // The iteration also reaches the jobs that it adds.
@@ -18,16 +21,22 @@ function unfinished(jobs, awaited) {
   return [...found].filter((job) => !hasEnded(job));
 }
 
-/** @type {(jobs: EagerJobs, stuck: Job[]) => ResultTimeout} */
-function explain(jobs, stuck) {
-  const signalled = stuck.find((job) => jobs.journals.waitOf(job)?.row.kind === "signal");
-  const { task } = signalled ?? stuck.find((job) => job.task.unfit || job.running) ?? stuck[0];
+/** @type {(stuck: Job[]) => ResultTimeout} */
+function explain(stuck) {
+  /** @param {string} kind */
+  const waitingFor = (kind) => stuck.find((job) => job.task.wait?.kind === kind);
+  const [signalled, sleeping] = ["signal", "sleep"].map(waitingFor);
+  const { task } =
+    signalled ?? sleeping ?? stuck.find((job) => job.task.unfit || job.running) ?? stuck[0];
   const subject = `Task ${task.id} of ${task.code}`;
   if (signalled) {
     return new ResultTimeout(
       `${subject} waits for the signal ${task.wait.name}. Send it with signal() first, give it ` +
         "in the option signals of testing.eager, or let the wait time out with advance().",
     );
+  }
+  if (sleeping) {
+    return new ResultTimeout(`${subject} is in the sleep ${task.wait.name}. Call advance().`);
   }
   if (task.unfit) return new ResultTimeout(`${subject} waits for another worker. ${task.message}`);
   return new ResultTimeout(`${subject} cannot end before this wait for a result has ended.`);
@@ -38,10 +47,10 @@ function explain(jobs, stuck) {
  * throws `ResultTimeout` if only the test could help them.
  * @param {EagerJobs} jobs
  * @param {Iterable<Job>} awaited
- * @param {{ caller?: Job, hasDeadline?: boolean, offered: Set<Job> }} wait `offered` has the unfit
+ * @param {{ caller?: Job, totalMs?: number, offered: Set<Job> }} wait `offered` has the unfit
  *   jobs that this wait has tried again.
  */
-function pushOn(jobs, awaited, { caller, hasDeadline, offered }) {
+function pushOn(jobs, awaited, { caller, totalMs, offered }) {
   const stuck = unfinished(jobs, awaited);
   const callers = new Set();
   for (let job = caller; job?.running && !callers.has(job); job = job.caller) callers.add(job);
@@ -55,7 +64,8 @@ function pushOn(jobs, awaited, { caller, hasDeadline, offered }) {
     jobs.start(job);
   }
   if (runnable.length > 0) return true;
-  for (const kind of hasDeadline ? ["sleep"] : ["sleep", "signal", "tasks"]) {
+  const bounded = totalMs === 0 ? [] : ["sleep"];
+  for (const kind of totalMs === undefined ? ["sleep", "signal", "tasks"] : bounded) {
     const due = stuck.filter((job) => {
       const wait = jobs.journals.waitOf(job);
       return wait?.hasTimeout && wait.row.kind === kind;
@@ -64,7 +74,7 @@ function pushOn(jobs, awaited, { caller, hasDeadline, offered }) {
     if (due.length > 0) return true;
   }
   if (stuck.length === 0) throw new ResultTimeout("The group is not sealed. Submit it again.");
-  throw explain(jobs, stuck);
+  throw explain(stuck);
 }
 
 module.exports = { pushOn };

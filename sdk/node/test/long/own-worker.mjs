@@ -10,7 +10,7 @@ export const setting = task("setting", () => process.env.SETTING);
 if (!process.env.BESSEMER_WORKER) {
   test("the worker has the test's environment, and leaves nothing behind", async (t) => {
     Object.assign(process.env, { SETTING: "of the test", BESSEMER_PROJECT: "earlier" });
-    configure({ url: "not a URL" });
+    configure({ url: "invalid://" });
     const worker = await testing.worker("own-worker.mjs", "--processes=1");
     t.after(worker.stop);
     const directory = process.env.BESSEMER_DIR;
