@@ -169,9 +169,18 @@ class PythonApi:
             else:
                 self.add_function(name, node)
 
+    def add_result(self, name: str, node: Function) -> None:
+        """A subclass of a list type is also a result of that type."""
+        text = self.text(name, node.returns)
+        self.facts.add((name, f"returns {text}"))
+        for one in self.modules["testing"].body:
+            for base in map(ast.unparse, one.bases if isinstance(one, ast.ClassDef) else ()):
+                if base.startswith("list["):
+                    self.facts.add((name, f"returns {text.replace(declared_name(one), base)}"))
+
     def add_function(self, name: str, node: Function) -> None:
         self.facts.add((name, "def" if isinstance(node, ast.FunctionDef) else "async def"))
-        self.facts.add((name, f"returns {self.text(name, node.returns)}"))
+        self.add_result(name, node)
         self.facts.update((name, f"@{ast.unparse(one)}") for one in node.decorator_list)
         args = node.args
         positional = [one for one in args.posonlyargs + args.args if one.arg not in ("self", "cls")]
@@ -232,7 +241,7 @@ class PythonApi:
                 case ast.FunctionDef(name, decorator_list=[decorator]):
                     name = f"pytest {name}"
                     self.facts.add((name, f"@{ast.unparse(decorator)}"))
-                    self.facts.add((name, f"returns {self.text(name, node.returns)}"))
+                    self.add_result(name, node)
 
 
 def class_members(node: ast.ClassDef) -> dict[str, list[ast.AST]]:

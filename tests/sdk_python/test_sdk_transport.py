@@ -21,7 +21,7 @@ from testkit.receiver import Receiver, Reply, refusing_url
 
 V1 = "/v1/projects/p"
 CREATED = Reply(201, body=b'{"ids": ["1"]}')
-COMPLETE = Reply(body=b'{"id": "1", "state": "complete", "result_bytes": 1}')
+COMPLETE = Reply(body=b'{"id": "1", "code": "page", "state": "complete", "result_bytes": 1}')
 NO_LEADER = Reply(503, body=b'{"code": "NoLeader", "detail": "none"}')
 HTML = {"Content-Type": "text/html"}
 IN_TASK = {"TASK_ID": "9", "TASK_ATTEMPT": "1", "PAYLOAD_FILE": os.devnull}

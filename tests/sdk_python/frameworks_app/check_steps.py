@@ -75,7 +75,7 @@ class Committing(unittest.TestCase):
                 step("insert", insert)
                 with self.assertRaisesRegex(bessemer.StepError, "'early' .* 'insert'"):
                     bessemer.sleep("early", 1)
-            bessemer.sleep("late", 1)
+            bessemer.sleep("late", 0)
 
         run(job)
 

@@ -130,7 +130,7 @@ def list_tasks(
     return tasks()
 
 
-def alist_tasks(
+async def alist_tasks(
     *,
     state: State | Sequence[State] | None = None,
     client: Client | None = None,
@@ -150,10 +150,6 @@ def alist_tasks(
     """
     queries, states = queries_of(filters), state_filter(state)
     pages = Pages(ASYNCIO, client or default_client(), queries, jobs=True, **states)
-
-    async def tasks() -> AsyncIterator[schemas.Task]:
-        while pages.has_more:
-            for task in await pages.read():
-                yield task
-
-    return tasks()
+    while pages.has_more:
+        for task in await pages.read():
+            yield task
