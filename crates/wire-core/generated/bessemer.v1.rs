@@ -1285,7 +1285,8 @@ pub enum AttentionKind {
     /// The nodes have `count` different values for the configuration key `subject`, which affects
     /// isolation, egress, pushes or backups. Only operators get the values and nodes in `detail`.
     NodesDiffer = 14,
-    /// `count` tasks of the function `subject` wait, some in a pool in which no worker has it.
+    /// `count` tasks of the function `subject` wait, some in a pool in which no worker has it. Suspended
+    /// and delayed tasks count too if the workers of its application no longer have the function.
     NoWorker = 15,
     /// `count` tasks of the code package `subject` failed or timed out in the last 24 hours, and have
     /// not been retried. ListTasks finds them with `not_retried`. `task`, `error` and `age_ms` are
@@ -2691,8 +2692,8 @@ pub struct CodeLimits {
     /// Maximum number of tasks with the same key running at once; 0 removes the limit.
     #[prost(uint32, optional, tag = "2")]
     pub key_concurrency: ::core::option::Option<u32>,
-    /// Maximum rate of task starts, such as `100/s`, `5/m` or `20/15m`: 1 to 1,000,000 per 1 second to
-    /// 1 day. `none` removes the limit.
+    /// Maximum rate of task starts, such as `100/s`, `5/m` or `20/15m`: 1 to 1,000,000,000 per
+    /// 1 second to 1 day. A task with a `cost` counts as that many. `none` removes the limit.
     #[prost(string, optional, tag = "3")]
     pub rate: ::core::option::Option<::prost::alloc::string::String>,
     /// With `rate`: how many tasks may start at once after an idle time. Default: the starts of a
@@ -2705,8 +2706,9 @@ pub struct CodeLimits {
     /// As `burst`, with `key_rate`.
     #[prost(uint32, optional, tag = "6")]
     pub key_burst: ::core::option::Option<u32>,
-    /// Name of a shared limit that applies beside these; `none` removes it. A scoped token needs
-    /// `deploy` for that name. Rollbacks keep this field and the following ones.
+    /// Names of up to 4 shared limits that apply beside these, separated by commas; `none` removes
+    /// them. A scoped token needs `deploy` for each name. Rollbacks keep this field and the following
+    /// ones.
     #[prost(string, optional, tag = "150")]
     pub limit: ::core::option::Option<::prost::alloc::string::String>,
     /// Submits are refused while the code package has this many unfinished tasks; 0 removes the limit.
@@ -2772,7 +2774,7 @@ pub struct CodeKey {
     /// `backoff` for a pause that a task asked for, or `batch_wait` while its batch fills.
     #[prost(string, tag = "4")]
     pub limited_by: ::prost::alloc::string::String,
-    /// `limited_by` is about the key under the code package's shared limit.
+    /// `limited_by` is about the key under one of the code package's shared limits.
     #[prost(bool, tag = "150")]
     pub is_shared: bool,
     /// The tasks have inherited the key, so no per-key limit applies to them. A key that other tasks
@@ -8945,6 +8947,8 @@ pub enum LineageLink {
     Batch = 11,
     /// A task, group or message that a task created with its token.
     Started = 12,
+    /// What `on_cancel` or `on_abort` created for a cancelled task.
+    OnCancel = 13,
 }
 impl LineageLink {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8966,6 +8970,7 @@ impl LineageLink {
             Self::Moved => "LINEAGE_LINK_MOVED",
             Self::Batch => "LINEAGE_LINK_BATCH",
             Self::Started => "LINEAGE_LINK_STARTED",
+            Self::OnCancel => "LINEAGE_LINK_ON_CANCEL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8984,6 +8989,7 @@ impl LineageLink {
             "LINEAGE_LINK_MOVED" => Some(Self::Moved),
             "LINEAGE_LINK_BATCH" => Some(Self::Batch),
             "LINEAGE_LINK_STARTED" => Some(Self::Started),
+            "LINEAGE_LINK_ON_CANCEL" => Some(Self::OnCancel),
             _ => None,
         }
     }
@@ -9689,7 +9695,7 @@ pub struct QuotaPatch {
     /// Maximum size of one code package, 1 byte to 256 MiB. Default 64 MiB.
     #[prost(uint64, optional, tag = "10")]
     pub package_bytes_max: ::core::option::Option<u64>,
-    /// Maximum number of schedules that have not ended, 0 to 10,000. Default 100.
+    /// Maximum number of schedules that have not ended, 0 to 10,000. Default 10,000.
     #[prost(uint64, optional, tag = "11")]
     pub schedules_max: ::core::option::Option<u64>,
     /// Maximum number of finished tasks retained, 1 to 100,000,000. Default: one for every 256 bytes
