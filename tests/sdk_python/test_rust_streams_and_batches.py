@@ -10,8 +10,8 @@ import urllib.request
 from typing import Any
 
 import pytest
-import test_rust_serve as rust
 
+import test_rust_serve as rust
 from testkit import ClusterTest, Node, spawn, wait_until
 
 WRITER_EVENTS = """\
