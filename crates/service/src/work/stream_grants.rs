@@ -3,6 +3,8 @@
 //! Nothing is stored. The MAC's key is derived from the secret of the project's Raft group, so
 //! every node verifies a grant, and none can be revoked except by deleting its job.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bessemer_model::limits::{STREAM_URL_TTL_MAX, STREAM_URL_TTL_MIN};
@@ -94,13 +96,14 @@ impl Service {
         if !bool::from(grant.mac(&key).ct_eq(&mac)) {
             return Err(ServiceError::Unauthorized);
         }
-        self.check_unexpired(&grant).map(|()| grant)
+        self.time_left(&grant).map(|_| grant)
     }
 
-    pub(super) fn check_unexpired(&self, grant: &StreamGrant) -> Result<(), ServiceError> {
-        match Millis(self.runtime.wall_ms()) < grant.expires_at {
-            true => Ok(()),
-            false => Err(ServiceError::Unauthorized),
+    /// The time until a grant expires. Refuses: `Unauthorized` after that.
+    pub(super) fn time_left(&self, grant: &StreamGrant) -> Result<Duration, ServiceError> {
+        match grant.expires_at.0.saturating_sub(self.runtime.wall_ms()) {
+            0 => Err(ServiceError::Unauthorized),
+            ms => Ok(Duration::from_millis(ms)),
         }
     }
 }

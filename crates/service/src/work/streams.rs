@@ -98,6 +98,10 @@ impl Service {
             if is_news(&page) || left.is_zero() {
                 return Ok(page);
             }
+            let left = match source {
+                StreamSource::Task { .. } => left,
+                StreamSource::Grant(grant) => left.min(self.time_left(grant)?),
+            };
             self.news(&watch, left).await;
         }
     }
@@ -114,7 +118,7 @@ impl Service {
                 (Some(caller), task, children)
             }
             StreamSource::Grant(grant) => {
-                self.check_unexpired(grant)?;
+                self.time_left(grant)?;
                 (None, grant.job, grant.children)
             }
         };
