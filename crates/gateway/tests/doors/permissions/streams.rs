@@ -38,7 +38,8 @@ impl Job {
     }
 
     async fn url(&self, fixture: &Fixture, body: Value) -> String {
-        let answer = fixture.server.call("POST", &format!("{}/urls", self.path), &body.to_string());
+        let (path, body) = (format!("{}/urls", self.path), body.to_string());
+        let answer = fixture.server.call("POST", &path, &body);
         answer.await.json()["path"].as_str().unwrap().to_owned()
     }
 }
