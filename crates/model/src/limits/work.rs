@@ -204,9 +204,9 @@ pub const STREAM_PAGE_BYTES: u64 = 1 << 20;
 /// Minimum lifetime of a stream's URL.
 pub const STREAM_URL_TTL_MIN: Millis = Millis::from_secs(1);
 /// Default lifetime of a stream's URL.
-pub const STREAM_URL_TTL_DEFAULT: Millis = Millis::from_secs(15 * 60);
+pub const STREAM_URL_TTL_DEFAULT: Millis = Millis::from_secs(900);
 /// Maximum lifetime of a stream's URL.
-pub const STREAM_URL_TTL_MAX: Millis = Millis::from_secs(24 * 60 * 60);
+pub const STREAM_URL_TTL_MAX: Millis = Millis::from_secs(86_400);
 
 // # Task groups
 
