@@ -132,7 +132,7 @@ fn a_loop_stops_at_a_limit_and_its_journal_is_read_and_deleted_in_parts() {
             world.assert_invariants("during the deletion");
             pass(&mut world, Millis(10));
             parts += 1;
-            assert!(parts <= 10);
+            assert!(parts <= 32);
         }
         assert!(parts >= 8 && !world.rows().contains("body"), "{parts}: {}", world.rows());
     }

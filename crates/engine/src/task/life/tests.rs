@@ -27,6 +27,8 @@ fn code() -> OpenCode {
         delayed: 0,
         waiting: 0,
         running: 0,
+        followers: 0,
+        window: None,
         closed: Closed::default(),
         on_workers: false,
         moved: None,
