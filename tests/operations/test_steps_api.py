@@ -144,7 +144,7 @@ class Steps(ProjectTest):
         for invalid in (
             self.post(steps, token, name=""),
             self.post(steps, token, name="b", value="{"),
-            self.post(steps, token, name="b", value=json.dumps("x" * 65_535)),
+            self.post(steps, token, name="b", value=json.dumps("x" * (2**20 - 1))),
             self.post(waits, token, name="a", kind="signal"),
             self.post(waits, token, name="b", kind="step"),
             self.post(waits, token, name="b", kind="sleep"),

@@ -20,7 +20,7 @@ PACKAGE = pathlib.Path(bessemer.celery.__file__).parent
 # tests/requirements.txt has the newest supported version.
 OLDEST = ["celery==5.6.3", "kombu==5.6.2"]
 # These private attributes belong to the SDK's own objects.
-OWN = {"_bessemer_options", "_call", "_id", "_job_id", "_shared"}
+OWN = {"_bessemer_options", "_call", "_id", "_job_id", "_outlet", "_shared"}
 # These are public names in modules that Celery does not document as its API.
 UNDOCUMENTED = [
     "billiard.einfo:ExceptionInfo",

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_engine::read_trigger::{ResultKind, result_kind};
+use bessemer_engine::read_trigger::{Trigger, trigger};
 use bessemer_engine::read_work::{self, Page, TaskView};
 use bessemer_history::model::{ENDLESS, Model};
 use bessemer_model::work::{
@@ -173,9 +173,10 @@ fn live(world: &World, project: &ProjectId) -> Vec<TaskView> {
 }
 
 fn holds(world: &World, task: &TaskView, message: MessageId) -> bool {
-    let attempt = bessemer_model::AttemptId { task: task.id, number: task.attempts.len() as u32 };
-    match result_kind(&world.engine.kv().view(), attempt).unwrap() {
-        Some(ResultKind::Batch(messages)) => messages.contains(&message),
+    match trigger(&world.engine.kv().view(), task.id).unwrap() {
+        Some(Trigger::Queue(batch)) if task.batch.is_some() => {
+            batch.messages.iter().any(|held| held.id == message)
+        }
         _ => task.message_id == Some(message),
     }
 }
