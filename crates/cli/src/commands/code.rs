@@ -474,6 +474,7 @@ fn request(args: &UploadArgs, what: &work::CodeSettings, drops_runtime: bool) ->
         on_success: args.destinations.on_success(),
         on_failure: args.destinations.on_failure(),
         on_cancel: args.destinations.on_cancel(),
+        aliases: Vec::new(),
         warm: what.program.warm,
         lambda_compat: what.program.lambda_compat,
         architecture: args.architecture.map(|it| it.to_string()).unwrap_or_default(),
