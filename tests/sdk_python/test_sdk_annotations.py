@@ -286,6 +286,23 @@ def test_steps_children_and_signals():
         journey.submit().signal("user", {})
 
 
+def test_a_step_may_be_a_proxy_or_have_a_decorator_that_changes_its_result():
+    class Proxy:
+        def __getattr__(self, name):
+            return Proxy()
+
+        def __call__(self):
+            return 7
+
+    def locate() -> Point: ...
+
+    def job():
+        as_text = functools.wraps(locate)(lambda: "text")
+        return [bessemer.step("proxy", Proxy()), bessemer.step("decorated", as_text)]
+
+    assert bessemer.task(job).invoke() == [7, "text"]
+
+
 def test_a_result_that_does_not_fit_fails_without_a_retry():
     @bessemer.task(retries=3)
     def wrong(value) -> Point:

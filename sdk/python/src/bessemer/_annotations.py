@@ -85,12 +85,16 @@ def item_loader(loader: Loader | None) -> Loader | None:
     return loader.item if isinstance(loader, Items) else None
 
 
-def result_converter(hint: Any, scope: Scope, is_typed: bool, is_batch: bool) -> Converter | None:
-    """A function may always return None."""
+def result_converter(
+    hint: Any, scope: Scope, is_typed: bool, is_decorated: bool, is_batch: bool = False
+) -> Converter | None:
+    """A function may always return None, and a decorator may turn its result into text."""
     found = members(hint, scope)
     loader = model_loader(hint if len(found) > 1 else found[0], scope, is_typed)
     loader = item_loader(loader) if is_batch else loader
-    return Converter(Either([loader, NONE]), is_typed) if loader else None
+    if not loader:
+        return None
+    return Converter(Either([loader, NONE]), is_typed, keeps_scalars=is_decorated)
 
 
 class Annotations:
@@ -101,7 +105,8 @@ class Annotations:
         part = annotated_part(handler.function)
         hints, scope = annotations_of(part), module_scope(part)
         self.name, self.is_decorated = handler.name, handler.is_decorated and not is_batch
-        self.result = result_converter(hints.get("return", Any), scope, is_typed, is_batch)
+        returned = hints.get("return", Any)
+        self.result = result_converter(returned, scope, is_typed, handler.is_decorated, is_batch)
         parameters = list(handler.inner.parameters.values())
         self.converters: dict[str, Converter] = {}
         for one in parameters[:1] if is_batch else parameters:
@@ -160,19 +165,25 @@ class Annotations:
 
 
 @functools.lru_cache(maxsize=1024)
-def returned_by(hint: Any, module: str, is_typed: bool) -> Converter | None:
-    return result_converter(hint, getattr(sys.modules.get(module), "__dict__", {}), is_typed, False)
+def returned_by(hint: Any, module: str, is_typed: bool, is_decorated: bool) -> Converter | None:
+    scope = getattr(sys.modules.get(module), "__dict__", {})
+    return result_converter(hint, scope, is_typed, is_decorated)
 
 
 def step_converter(function: Callable[..., Any], is_typed: bool) -> Converter | None:
     """The converter of a step's result. Functions with the same annotation share it."""
-    part = annotated_part(function)
-    if (hint := annotations_of(part).get("return")) is None:
-        return None
     try:
-        return returned_by(hint, getattr(part, "__module__", ""), is_typed)
+        part = annotated_part(function)
+        hint = annotations_of(part).get("return")
+    except (ValueError, AttributeError):  # A proxy, as for RPC, may have every attribute.
+        return None
+    if hint is None:
+        return None
+    is_decorated = hasattr(function, "__wrapped__")
+    try:
+        return returned_by(hint, getattr(part, "__module__", ""), is_typed, is_decorated)
     except TypeError:  # The annotation cannot be hashed.
-        return result_converter(hint, module_scope(part), is_typed, False)
+        return result_converter(hint, module_scope(part), is_typed, is_decorated)
 
 
 def signal_converter(hint: Any) -> Converter:

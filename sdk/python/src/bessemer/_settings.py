@@ -68,8 +68,8 @@ class Settings(TypedDict, total=False):
     """Tasks that may start at once under key_rate. At least 1. Default: the starts of a tenth of
     a second."""
     limit: str | Limit | Sequence[str | Limit]
-    """Shared limit that applies beside the function's own limits. Give a Limit, or the name of
-    one. Default: none."""
+    """Up to 4 shared limits that apply beside the function's own. Give a Limit or its name, or a
+    list of them. Default: none."""
     max_unfinished: int
     """Unfinished tasks at which submits are refused. At least 1. Default: only the project's
     quota applies."""
