@@ -57,8 +57,8 @@ export interface TaskSettings {
   /** Tasks that may start at once under keyRate. At least 1. Default: the starts of a tenth of
    * a second. */
   keyBurst?: number;
-  /** Shared limit that applies beside the function's own limits. Give a Limit, or the name of
-   * one. Default: none. */
+  /** Up to 4 shared limits that apply beside the function's own. Give a Limit or its name, or a
+   * list of them. Default: none. */
   limit?: string | Limit | readonly (string | Limit)[];
   /** Unfinished tasks at which submits are refused. At least 1. Default: only the project's
    * quota applies. */

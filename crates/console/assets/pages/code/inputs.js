@@ -100,7 +100,7 @@ export const LIMIT_INPUTS = {
   burst: { label: "Burst", type: "number", min: 1, placeholder: "Automatic" },
   key_rate: { label: "Rate per key", type: "text", placeholder: "Unlimited" },
   key_burst: { label: "Burst per key", type: "number", min: 1, placeholder: "Automatic" },
-  limit: { label: "Shared limit", type: "text", placeholder: "None" },
+  limit: { label: "Shared limits", type: "text", placeholder: "None" },
   unfinished_max: { label: "Unfinished tasks", type: "number", min: 1, placeholder: "Project's quota" },
   keep_successes_ms: { label: "Keep successes for", type: "duration", min: 60000, placeholder: "7d" },
   keep_failures_ms: { label: "Keep failures for", type: "duration", min: 60000, placeholder: "90d" },
