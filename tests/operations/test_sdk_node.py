@@ -149,7 +149,7 @@ class LongJobs(WorkerTest):
 
     def check(self) -> None:
         self.assertEqual(self.code("summarize")["limits"]["limit"], "requests,tokens")
-        self.assertEqual(self.ok(self.call("GET", f"{self.v1}/limits/tokens"))["rate"], "1000000/s")
+        self.assertIn("1000000/s", self.output("limit", "show", "tokens", "--json"))
         self.execute("node", "cluster.mjs")
 
     def test_in_a_worker(self) -> None:
