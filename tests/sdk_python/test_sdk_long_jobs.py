@@ -25,8 +25,8 @@ class LongJobTest(ApplicationTest):
         wait_until("the wait for the signal", 60, waits)
         return handle
 
-    def hook_result(self, kind: str, key: str) -> Any:
-        (task,) = self.listed(function=f"ingest.{kind}", key=key)
+    def hook_result(self, name: str, key: str) -> Any:
+        (task,) = self.listed(function=name, key=key)
         return bessemer.TaskHandle(task["id"], client=self.client).result(self.seconds)
 
 
@@ -36,7 +36,7 @@ class Everywhere(Shared):
         handle.signal("approved", 4)
         failure = pytest.raises(bessemer.TaskFailed, handle.result, self.seconds).value
         expected = [1, "error", "ZeroDivisionError", False, str(failure)]
-        self.assertEqual(self.hook_result("on_failure", "failing"), expected)
+        self.assertEqual(self.hook_result("load.on_failure", "failing"), expected)
         retried = handle.retry(ingest.call(Upload(1), 2))
         self.assertEqual(retried.result(self.seconds), [0, 9999, 2])
 
@@ -49,7 +49,7 @@ class Everywhere(Shared):
         failure = pytest.raises(bessemer.TaskFailed, old.result, self.seconds).value
         self.assertTrue(failure.superseded)
         expected = [1, "cancelled", "", True, str(failure)]
-        self.assertEqual(self.hook_result("on_cancel", "newer"), expected)
+        self.assertEqual(self.hook_result("ingest.on_cancel", "newer"), expected)
         self.assertEqual(submit(2).id, new.id)
 
 

@@ -245,10 +245,10 @@ class Jobs:
             return
         _, hook = function._hooks[kind]
         hook._define()
-        new = {"code": hook.name, **{name: task[name] for name in HOOK_FIELDS if name in task}}
-        given = job.call
+        given, code = job.call, f"{task['code']}.{kind}"  # An alias has an alias of the hook.
+        new = {"code": code, **{name: task[name] for name in HOOK_FIELDS if name in task}}
         options = {name: task[name] for name in ("key", "label") if task.get(name)}
-        call = Submitted(hook.name, given.args, given.kwargs, options, given.headers, new_id())
+        call = Submitted(code, given.args, given.kwargs, options, given.headers, new_id())
         ended = {
             "task": task["id"],
             "function": task["code"],

@@ -98,6 +98,7 @@ class Backend(BaseTaskBackend):
         if pools:
             settings["allow"] = [*settings.get("allow", ()), *(f"invoke:pool:{p}" for p in pools)]
         function: Function[..., Any, Any] = Function(runner(task), cast("Settings", settings))
+        function._handler.annotations = None  # Django's tasks get JSON, whatever they annotate.
         EXTRA_POOLS.update({*pools, task.queue_name} - {"default"})
         DECLARED[name] = task, function
         # `describe` and the loader find functions among the attributes of a module.
