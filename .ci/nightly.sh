@@ -21,7 +21,7 @@ celery           1500 optimized celery_long
 celery-applications 500 optimized celery_applications_long
 incidents        1500 optimized incidents_long
 outbox            600 optimized outbox_long
-document-pipeline 120 optimized document_pipeline_long
+document-pipeline 150 optimized document_pipeline_long
 model             600 none      model_long
 simulator        4500 none      simulator_long
 schedules         120 none      slots_long

@@ -14,9 +14,11 @@ import threading
 
 import httpx
 import pytest
+from playwright.sync_api import expect
 
 import bessemer
 import psycopg
+import rig
 import uvicorn
 from testkit import ROOT, execute, spawn, under_load, wait_until
 from testkit.databases import Postgres
@@ -245,6 +247,26 @@ class Faults(WorkerTest):
         old, self.worker = self.worker, self.start_worker()
         self.start_web()
         self.assertEqual(old.stop(), 0)
+
+    def test_the_page_shows_the_summary_as_text_and_approves_it(self):
+        self.addCleanup(rig.stop)
+        page = self.enterContext(rig.new_context()).new_page()
+        self.start_worker()
+        self.start_web()
+        page.goto(self.web)
+        self.model.held.add("<b>Ore</b> melts. Slowly.")
+        page.get_by_label("Document").fill("<b>Ore</b> melts. Slowly.\n\nAir burns. Quickly.")
+        page.get_by_role("button", name="Upload").click()
+        wait = {"timeout": under_load(60) * 1000}
+        expect(page.get_by_role("log")).to_have_text("<b>Ore</b>\nAir burns.", **wait)
+        expect(page.get_by_role("button", name="Approve")).to_be_disabled()
+        self.model.held.clear()
+        expect(page.get_by_role("status")).to_have_text("Ready for review", **wait)
+        page.get_by_role("button", name="Approve").click()
+        expect(page.get_by_role("status")).to_have_text("complete", **wait)
+        expect(page.get_by_role("log")).to_have_text("<b>Ore</b> melts.\nAir burns.")
+        states = self.database.execute("SELECT state FROM documents").fetchall()
+        self.assertEqual(states, [("published",)])
 
     def test_each_effect_happens_once_except_the_request_of_the_killed_worker(self):
         self.worker = self.start_worker()
