@@ -36,6 +36,14 @@ eagerly("a handle reads its job's stream, and a group has none", async () => {
   await assert.rejects(members.stream().next(), { name: "TypeError", message: /no stream/ });
 });
 
+eagerly("a late row with a lower number finds the newer job", async (calls) => {
+  const version = (supersede) => echo.options({ unique: "doc", supersede, cost: 9 });
+  await submit(version(2n ** 63n + 1n).prepare("newer"));
+  const late = await submit(version(2n ** 63n).prepare("older"));
+  assert.deepEqual([await late.result(), argumentsOf(calls)], ["newer", ["newer"]]);
+  assert.equal(calls[0].options.cost, 9);
+});
+
 eagerly("each item of a batch has its own handle", async () => {
   const sized = task("sized", { batch: 9 }, (all) => all.map((one) => [one, all.length]));
   const calls = [sized.prepare("a"), sized.prepare("b")];
