@@ -464,7 +464,9 @@ async fn check_supersede(project: &Project) -> Outcome {
     assert!(older.result().await.is_err_and(|error| error.is_superseded()));
     assert_eq!(newest.result().await?, 3);
     let late = upload(2).submit(project).await?;
-    assert_eq!((late.id(), late.existed()), (newest.id(), true));
+    assert!(late.result().await.is_err_and(|error| error.is_superseded()));
+    let again = upload(3).submit(project).await?;
+    assert_eq!((again.id(), again.existed()), (newest.id(), true));
     Ok(())
 }
 

@@ -325,9 +325,10 @@ export interface SubmitOptions extends RequestOptions {
   /**
    * With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
    * number than the value has had cancels the older job and its children, also while they run or
-   * wait. Any other submit returns the newest job, even if that has ended. It is allowed in an
-   * outbox, but not with `replace` or `once`, or in a group, a wait or a schedule. Give an integer
-   * above `Number.MAX_SAFE_INTEGER` as a `bigint`. `status()` shows such a number rounded.
+   * wait. A job with a lower number is cancelled at once, and the same number returns the newest
+   * job. It is allowed in an outbox, but not with `replace` or `once`, or in a group, a wait or a
+   * schedule. Give an integer above `Number.MAX_SAFE_INTEGER` as a `bigint`. `status()` shows such
+   * a number rounded.
    */
   supersede?: number | bigint;
   /** How long `replace` can postpone a task in total. */

@@ -137,10 +137,10 @@ eagerly("the highest number wins, also after its end and under an alias", async 
   const newest = await submit(3n);
   await assert.rejects(old.result(), { superseded: true, message: /Superseded by a newer job/ });
   await newest.signal("approved");
-  for (const late of [await submit(2), await submit(3, remote("load"))]) {
-    assert.deepEqual([late.id, late.existed], [newest.id, true]);
-  }
-  assert.deepEqual(log, ["split 1", "ingest 1 superseded", "split 3"]);
+  await assert.rejects((await submit(2)).result(), { superseded: true });
+  const again = await submit(3, remote("load"));
+  assert.deepEqual([again.id, again.existed], [newest.id, true]);
+  assert.deepEqual(log, ["split 1", "ingest 1 superseded", "split 3", "ingest 2 superseded"]);
 });
 
 eagerly("the descendants of an ended job are superseded too", async () => {

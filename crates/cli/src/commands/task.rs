@@ -214,7 +214,7 @@ pub struct SubmitArgs {
     #[arg(long, value_name = "SECS", value_parser = whole_number, requires = "replace")]
     delay_max_secs: Option<u64>,
     /// With --unique: a number that grows with each newer job. A higher number than the value has
-    /// had cancels the older job and its children. Otherwise the newest job is used.
+    /// had cancels the older job and its children. With a lower one, this job is cancelled.
     #[arg(long, value_name = "N", value_parser = whole_number, requires = "unique")]
     #[arg(conflicts_with_all = ["replace", "once", "group"])]
     supersede: Option<u64>,
@@ -270,7 +270,7 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
             let response = args.membership.submit(&mut session, task).await?;
             let (id, existed) = (response.ids.concat(), response.existed.contains(&true));
             if existed && !json && args.supersede.is_some() {
-                eprintln!("no task was created: task {id} has the same number or a higher one");
+                eprintln!("no task was created: task {id} has the same number");
             } else if existed && !json {
                 let change = if args.replace { "was updated" } else { "is unchanged" };
                 eprintln!("task {id} already exists, and {change}");

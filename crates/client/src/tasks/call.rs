@@ -74,8 +74,8 @@ impl<R> Call<R> {
     /// newest upload. It cannot be combined with `replace` or `once`, and needs cluster version 6.
     ///
     /// A higher number than the value has had cancels the older job and its children, also while it
-    /// runs or is suspended. The new job starts once the older one has stopped. An equal or lower
-    /// number returns the newest job, even if that has ended.
+    /// runs or is suspended. The new job starts once the older one has stopped. A job with a lower
+    /// number is cancelled at once, and the same number returns the newest job, even after its end.
     pub fn supersede(mut self, number: u64) -> Call<R> {
         self.task.supersede = Some(number);
         self

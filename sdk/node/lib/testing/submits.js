@@ -32,7 +32,10 @@ class EagerSubmits {
       const job = this.#find(fields) ?? this.#admit(fields, calls[index], starter);
       if (fields.once) this.#once.set(keyOf(fields.code, fields.once), job);
       if (fields.early_id) this.#jobs.byId.set(fields.early_id, job);
-      if (fields.reference) this.references.set(fields.reference, job);
+      const winner = this.#winner(fields);
+      if (fields.reference && fields.reference !== winner?.fields.reference) {
+        this.references.set(fields.reference, job);
+      }
       return job;
     });
     return {
@@ -41,15 +44,26 @@ class EagerSubmits {
     };
   }
 
+  /** The job that has a higher `supersede` than the submit. @param {Json} fields */
+  #winner({ code, unique, supersede }) {
+    const newest = this.#newest.get(keyOf(code, unique));
+    return newest && newest.fields.supersede > supersede ? newest : undefined;
+  }
+
   /** The job that answers the submit, also after its end. @param {Json} fields */
   #find({ code, once, unique, supersede }) {
     if (once) return this.#once.get(keyOf(code, once));
     const newest = supersede === undefined ? undefined : this.#newest.get(keyOf(code, unique));
-    return newest && newest.fields.supersede >= supersede ? newest : undefined;
+    return newest && BigInt(newest.fields.supersede) === BigInt(supersede) ? newest : undefined;
   }
 
   /** @param {Json} fields @param {api.Submitted} call @param {Job} [starter] */
   #admit(fields, call, starter) {
+    if (this.#winner(fields)) {
+      const late = this.#jobs.create(fields, call, starter);
+      this.#jobs.cancel(late, "superseded");
+      return late;
+    }
     const key = keyOf(fields.code, fields.unique);
     const unfinished = (this.#unique.get(key) ?? []).filter((job) => !hasEnded(job));
     const holder = unfinished.at(-1);

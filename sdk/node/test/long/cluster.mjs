@@ -39,7 +39,7 @@ test("the newest job wins, also over one of the old name, and both hooks run", a
   const load = remote("load", { codec: "typed" });
   const old = await suspended(load.options(options(1n)).submit(1, AT));
   const newest = await ingest.options(options(2n)).submit(2, AT);
-  assert.equal((await ingest.options(options(1n)).submit(1, AT)).id, newest.id);
+  assert.equal((await ingest.options(options(2n)).submit(2, AT)).id, newest.id);
   await assert.rejects(old.result(WAIT), { state: "cancelled", superseded: true });
   assert.deepEqual(await hookResult(old), ["cancelled", "", true, 1, true]);
   await newest.signal("approved", "no");

@@ -36,11 +36,11 @@ eagerly("a handle reads its job's stream, and a group has none", async () => {
   await assert.rejects(members.stream().next(), { name: "TypeError", message: /no stream/ });
 });
 
-eagerly("a late row with a lower number finds the newer job", async (calls) => {
+eagerly("a late row with a lower number is superseded", async (calls) => {
   const version = (supersede) => echo.options({ unique: "doc", supersede, cost: 9 });
   await submit(version(2n ** 63n + 1n).prepare("newer"));
   const late = await submit(version(2n ** 63n).prepare("older"));
-  assert.deepEqual([await late.result(), argumentsOf(calls)], ["newer", ["newer"]]);
+  await assert.rejects(late.result(), { superseded: true });
   assert.equal(calls[0].options.cost, 9);
 });
 
