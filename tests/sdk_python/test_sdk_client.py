@@ -244,7 +244,8 @@ urgent, remote = notify.options(priority="high"), bessemer.function("remote")
     settings = {"retries": 5, "retry_delay_max_ms": 600_000, "timeout_ms": 1500}
     settings |= {"concurrency_max": 8, "limits": {"rate": "100/s"}}
     place = {"handler": "tasks.notify", "file": "tasks.py", "line": 3}
-    place["arguments"] = {"min": 0, "max": 0}
+    rest = {"rest": False, "rest_keywords": False}
+    place["arguments"] = {"min": 0, "max": 0, "parameters": [], **rest}
     assert found["functions"] == [{"name": "n", **place, "settings": settings}]
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
     assert found["sdk"]["version"] == workspace["package"]["version"]
