@@ -50,7 +50,8 @@ class Everywhere(Shared):
         self.assertTrue(failure.superseded)
         expected = [1, "cancelled", "", True, str(failure)]
         self.assertEqual(self.hook_result("ingest.on_cancel", "newer"), expected)
-        self.assertEqual(submit(2).id, new.id)
+        self.assertTrue(pytest.raises(bessemer.TaskFailed, submit(2).result).value.superseded)
+        self.assertEqual(submit(3).id, new.id)
 
 
 class OnWorker(Everywhere, LongJobTest):

@@ -154,8 +154,9 @@ def test_the_highest_number_wins_and_is_remembered():
     old, new = submit(1), submit(3, bessemer.function("review"))
     assert pytest.raises(bessemer.TaskFailed, old.result).value.superseded
     new.signal("approved", 1)
-    assert [(one.id, one.existed) for one in (submit(2), submit(3))] == [(new.id, True)] * 2
-    assert EVENTS == ["start 1", "superseded 1", "start 3"]
+    assert pytest.raises(bessemer.TaskFailed, submit(2).result).value.superseded
+    assert [(one.id, one.existed) for one in [submit(3)]] == [(new.id, True)]
+    assert EVENTS == ["start 1", "superseded 1", "start 3", "superseded 2"]
 
 
 def test_superseding_cancels_all_descendants():
@@ -256,7 +257,7 @@ def test_a_web_application_with_an_outbox(tmp_path):
             client.post(f"/uploads/{id}")
         assert client.post("/uploads/3/approval").json() == 0.5
     engine.dispose()
-    assert EVENTS == ["start 1", "superseded 1", "start 3"]
+    assert EVENTS == ["start 1", "superseded 1", "start 3", "superseded 2"]
 
 
 def test_costs_and_limits_as_they_are_sent(eager):

@@ -175,8 +175,14 @@ class Jobs:
             return earlier, True
         if "supersede" in new:
             winner = self.newest.get(unique)
-            if winner and winner.task["supersede"] >= new["supersede"]:
+            if winner and winner.task["supersede"] == new["supersede"]:
                 return winner, True
+            if winner and winner.task["supersede"] > new["supersede"]:
+                if new.get("reference") == winner.task.get("reference"):
+                    new.pop("reference", None)  # It goes on naming the newer job.
+                late = self.create(new, call, starter, family)
+                self.cancel_all([late], REPLACED)
+                return late, False
             descendants = winner.descendants if winner else []
             self.cancel_all([*reversed(self.unique.get(unique, [])), *descendants], REPLACED)
         job, existed = self.submit_unique(new, call, starter, family)

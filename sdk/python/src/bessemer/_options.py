@@ -36,8 +36,8 @@ class CallOptions(TypedDict, total=False):
     False."""
     supersede: int | None
     """With `unique`, a number that grows with each newer job, such as the id of an upload. A higher
-    number cancels the older job and its children. Any other returns the newest job, even if that
-    has ended. Default: none."""
+    number cancels the older job and its children. A job with a lower number is cancelled at once,
+    and the same number returns the newest job. Default: none."""
     cost: int | Mapping[Limit, int] | Mapping[str, int] | None
     """What each start counts as under the function's highest rate, from 1 to 1,000,000,000. A dict
     gives the cost under each shared limit that it names. Default: 1."""
