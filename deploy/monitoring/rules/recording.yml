@@ -57,6 +57,8 @@ groups:
         expr: max by (cluster, project, code, state) (bessemer_code_tasks)
       - record: code:bessemer_code_oldest_waiting_task_age_seconds:max
         expr: max by (cluster, project, code) (bessemer_code_oldest_waiting_task_age_seconds)
+      - record: code:bessemer_code_unfit_tasks:max
+        expr: max by (cluster, project, code) (bessemer_code_unfit_tasks)
       - record: code:bessemer_code_paused:max
         expr: max by (cluster, project, code) (bessemer_code_paused)
       - record: code:bessemer_tasks:rate5m

@@ -229,7 +229,7 @@ groups:
 
       # A job is not counted while a worker tries it again.
       - alert: BessemerArgumentsUnfit
-        expr: max by (cluster, project, code) (max_over_time(bessemer_code_unfit_tasks[3m])) > 0
+        expr: max_over_time(code:bessemer_code_unfit_tasks:max[3m]) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
