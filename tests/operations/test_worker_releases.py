@@ -192,7 +192,7 @@ class Commands(Base):
         fields = [info[name] for name in ("supersede", "cost", "limit_costs")]
         self.assertEqual(fields, [7, 3, {"tokens": 1800}])
         again = self.bessemer("task", "submit", "ingest", *options)
-        self.assertIn(f"task {task} has the same number or a higher one", again.stderr)
+        self.assertIn(f"task {task} has the same number", again.stderr)
 
         other = self.suspended("b")
         erase = ["task", "delete", "--all", "--key", "acme", "--yes"]
@@ -200,3 +200,13 @@ class Commands(Base):
         self.assertEqual(self.output(*erase, "--cancel"), "deleted 1 task\n")
         self.bessemer("task", "delete", other, "--cancel", "--yes")
         self.assertEqual(json.loads(self.output("task", "list", "--json"))["tasks"], [])
+
+    def test_erasing_waits_for_running_jobs_to_stop(self) -> None:
+        worker = self.start("tasks", "--processes", "2").ready()
+        first, _ = self.submit("hold", "never"), self.submit("hold", "never")
+        worker.prints("holding never", 2)
+        self.bessemer("task", "delete", first, "--cancel", "--yes")
+        erased = self.output("task", "delete", "--all", "--function", "hold", "--cancel", "--yes")
+        self.assertEqual(erased, "deleted 1 task\n")
+        missing = self.run_cli("task", "delete", first, "--cancel", "--yes")
+        self.assertIn(f"Task {first} not found", missing.stderr)

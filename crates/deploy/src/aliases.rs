@@ -1,7 +1,7 @@
 //! Registers each former name of a function as one more function, and checks a function's hooks.
 //!
-//! Invariants: all names of a function list each other; an alias has the function's settings, but no
-//! trigger and no instance that is kept ready.
+//! Invariants: all names of a function list each other; an alias has the function's settings, but
+//! no trigger and no instance that is kept ready.
 
 use std::collections::BTreeSet;
 

@@ -70,8 +70,8 @@ pub async fn uses(
     Ok(uses)
 }
 
-/// Describes the jobs that a deletion of the function would harm. The tasks of a deleted code package
-/// still run, but a suspended job can no longer be retried, or call what is pruned with it.
+/// Describes the jobs that a deletion of the function would harm. The tasks of a deleted code
+/// package still run, but a suspended job can no longer be retried, or call what is pruned with it.
 async fn own_jobs(session: &mut Session, name: &str) -> anyhow::Result<Option<String>> {
     let code = session.call(v1::GetCodeRequest { code: name.into(), ..Default::default() }).await?;
     if code.waiting == 0 {

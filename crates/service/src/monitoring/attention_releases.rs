@@ -38,8 +38,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Those of `codes` that have suspended or delayed tasks and no worker, although their application
-    /// has workers in their pool. Each comes with the name of that application.
+    /// Those of `codes` that have suspended or delayed tasks and no worker, although their
+    /// application has workers in their pool. Each comes with the name of that application.
     pub(super) fn dropped_functions(
         &self,
         codes: &[CodeStats],
@@ -81,8 +81,8 @@ impl Search<'_> {
         let (name, count) = (code.name.as_str(), code.delayed + code.waiting);
         let detail = format!(
             "No worker can run {}, because the workers of {application} do not have the function \
-             {name}. If you renamed it, give the new function aliases=[{name:?}]. Otherwise start a \
-             worker that has it, or cancel its jobs.",
+             {name}. If you renamed it, give the new function aliases=[{name:?}]. Otherwise start \
+             a worker that has it, or cancel its jobs.",
             counted(count, "unfinished job")
         );
         self.add((AttentionKind::NoWorker, name), count, None, detail);

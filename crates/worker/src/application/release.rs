@@ -79,8 +79,8 @@ impl Registration {
     }
 
     /// Warns of unfinished jobs that the release cannot run. Then applies the registration whenever
-    /// it has been superseded, and no other version has had a worker, for `alone_min`. It ends only if
-    /// the token may not do that.
+    /// it has been superseded, and no other version has had a worker, for `alone_min`. It ends only
+    /// if the token may not do that.
     pub async fn follow(mut self, mut session: Session, file: CurrentFile, alone_min: Duration) {
         let warning = self.warn_of_unfinished_jobs(session.clone());
         let showing = async {
