@@ -147,6 +147,7 @@ impl Model {
         self.counters.keeps_messages = self.version >= ClusterVersion::V6;
         self.counters.is_ironmq = origin.as_ref().is_some_and(|origin| origin.is_ironmq);
         if let Some(attempt) = origin.as_ref().and_then(|origin| origin.attempt) {
+            self.security.doubt_if_superseding(id, attempt.task);
             self.security.settle_doubt(attempt, told);
             self.fence(id, attempt)?;
         }

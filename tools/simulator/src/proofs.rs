@@ -173,7 +173,7 @@ pub const OF_FLOW: [&str; 71] = [
     "waits ended before the suspension",
     "waits ended by children",
     "waits timed out",
-    "lower numbers ignored",
+    "late jobs superseded",
     "running jobs superseded",
     "suspended jobs superseded",
     "descendants superseded",

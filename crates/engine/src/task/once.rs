@@ -58,11 +58,12 @@ fn get(state: &State, project: u64, key: &[u8]) -> Result<Option<Vec<u8>>, Fault
     }
 }
 
-/// The task that was submitted with the same `once`, or with at least the same `supersede`.
+/// The task that was submitted with the same `once`, or the newest job if it has the same `supersede`.
 pub(super) fn find(state: &State, project: u64, task: &NewTask) -> Result<Option<TaskId>, Fault> {
     let options = &task.options;
     if let Some((number, unique)) = options.supersede.zip(options.unique.as_ref()) {
-        return find_number(state, project, &task.code, &unique.value, number);
+        let newest = newest_job(state, project, &task.code, &unique.value)?;
+        return Ok(newest.filter(|(highest, _)| *highest == number).map(|(_, id)| id));
     }
     if options.once.is_empty() {
         return Ok(None);
@@ -75,14 +76,13 @@ pub(super) fn find(state: &State, project: u64, task: &NewTask) -> Result<Option
     Ok(None)
 }
 
-/// The newest job of a unique value, if its number is at least `number_min`.
-pub(super) fn find_number(
+/// The highest number of a unique value, with its job.
+pub(super) fn newest_job(
     state: &State,
     project: u64,
     code: &CodeName,
     value: &str,
-    number_min: u64,
-) -> Result<Option<TaskId>, Fault> {
+) -> Result<Option<(u64, TaskId)>, Fault> {
     // Names that were separate functions before they became aliases may each have a number.
     let mut highest = None;
     for name in aliases::names(state, project, code)? {
@@ -90,7 +90,7 @@ pub(super) fn find_number(
             highest = highest.max(Some((number_at(&found, 8)?, number_at(&found, 0)?)));
         }
     }
-    Ok(highest.filter(|(number, _)| *number >= number_min).map(|(_, id)| TaskId(id)))
+    Ok(highest.map(|(number, id)| (number, TaskId(id))))
 }
 
 /// Forgets the number of a unique value, and returns the job that had it.

@@ -39,10 +39,6 @@ pub(crate) fn apply(
         let is_child = state.attempt.is_some() && task.options.retry_of.is_none();
         let early = task.options.early_id;
         let (id, existed) = match known {
-            // An earlier task of this command may be the newest job by now.
-            Some(id) if task.options.supersede.is_some() => {
-                (once::find(state, project, &task)?.unwrap_or(id), true)
-            }
             Some(id) => (id, true),
             None => change(state, project, task)?,
         };
@@ -157,6 +153,9 @@ pub(crate) fn check_options(state: &State, task: &NewTask, quota: &Quota) -> Res
 fn change(state: &mut State, project: u64, mut task: NewTask) -> Result<(TaskId, bool), Fault> {
     if let Some(id) = once::find(state, project, &task)? {
         return Ok((id, true));
+    }
+    if let Some(winner) = supersede::higher_than(state, project, &task)? {
+        return Ok((supersede::submit_late(state, project, task, winner)?, false));
     }
     if task.options.supersede.is_some() {
         // A cancelled task must not supersede another.

@@ -1,18 +1,19 @@
 //! Lets the job with the highest number win among those of one unique value. Needs cluster version 6.
 //!
-//! `once.rs` remembers the highest number, and answers the submits that do not exceed it.
+//! `once.rs` remembers the highest number, and answers the submits that repeat it.
 //! Invariant: of the unfinished tasks of a value, all but the newest job's are revoked.
 
 use bessemer_model::work::NewTask;
 use bessemer_model::{ClusterVersion, Rejection, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
-use crate::code::aliases;
+use crate::code::{aliases, unknown};
 use crate::fault::Fault;
+use crate::reference::link;
 use crate::state::State;
 use crate::tables::supersede::Revoked;
 use crate::tables::task::TaskRow;
-use crate::task::{cancel, family, once, unique};
+use crate::task::{cancel, children, family, life, once, submit, unique};
 
 pub(super) fn check(task: &NewTask) -> Result<(), Rejection> {
     let options = &task.options;
@@ -25,6 +26,51 @@ pub(super) fn check(task: &NewTask) -> Result<(), Rejection> {
         Some(_) => return Ok(()),
     };
     Err(Rejection::setting(why))
+}
+
+/// The job whose number is higher than that of a submitted task.
+pub(super) fn higher_than(
+    state: &State,
+    project: u64,
+    task: &NewTask,
+) -> Result<Option<TaskId>, Fault> {
+    let Some((number, unique)) = task.options.supersede.zip(task.options.unique.as_ref()) else {
+        return Ok(None);
+    };
+    let newest = once::newest_job(state, project, &task.code, &unique.value)?;
+    Ok(newest.filter(|(highest, _)| *highest > number).map(|(_, id)| id))
+}
+
+/// Creates a job that has lost against `winner` already, and ends it as if it had come first. No
+/// function's row may be on loan.
+pub(super) fn submit_late(
+    state: &mut State,
+    project: u64,
+    mut task: NewTask,
+    winner: TaskId,
+) -> Result<TaskId, Fault> {
+    let value = task.options.unique.take().expect("it was checked").value;
+    // In the other order, the winner would have taken the reference over.
+    if state.find_task(winner)?.is_some_and(|it| it.flow.reference == task.options.reference) {
+        task.options.reference = "".into();
+    }
+    let (mut code, reference) =
+        (unknown::open(state, project, &task.code)?, task.options.reference.clone());
+    children::inherit_key(state, &mut task.options.inherited_key)?;
+    let mut new = submit::fresh(state, &code, task)?;
+    children::adopt(state, &mut new.flow)?;
+    new.flow.supersession.is_remembered = false;
+    let id = life::begin(state, &mut code, new)?;
+    state.save_code(&code)?;
+    link::attach(state, (project, &reference), id, false)?;
+    let row = state.find_task(id)?.expect("it was just created");
+    cancel::revoke(state, id, row, Revoked::Superseded)?;
+    // It gets its value only now, because an unfinished task would claim it.
+    if let Some(mut row) = state.find_task(id)? {
+        row.flow.unique = value;
+        state.save_task(id, row);
+    }
+    Ok(id)
 }
 
 /// Cancels the older jobs of a task that has won. No function's row may be on loan.
@@ -70,11 +116,11 @@ pub(super) fn winner(state: &State, row: &TaskRow) -> Result<Option<TaskId>, Fau
     let own = row.flow.supersession;
     let ancestor = own.family.map(|job| state.find_task(job)).transpose()?.flatten();
     let job = ancestor.as_ref().unwrap_or(row);
-    let higher = match job.flow.supersession.number {
-        Some(number) => number.checked_add(1),
-        // Every number wins against a job without one.
-        None => (own.revoked == Some(Revoked::Superseded)).then_some(0),
-    };
-    let Some(higher) = higher else { return Ok(None) };
-    once::find_number(state, job.project, &job.code_name, &job.flow.unique, higher)
+    let number = job.flow.supersession.number;
+    if number.is_none() && own.revoked != Some(Revoked::Superseded) {
+        return Ok(None);
+    }
+    let newest = once::newest_job(state, job.project, &job.code_name, &job.flow.unique)?;
+    // Every number wins against a job without one.
+    Ok(newest.filter(|(highest, _)| Some(*highest) > number).map(|(_, id)| id))
 }

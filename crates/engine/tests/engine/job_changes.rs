@@ -51,7 +51,8 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
             .collect(),
         ["ended", task] => {
             let job = read_work::job(&kv, TaskId(world.number_of(task))).unwrap().unwrap();
-            let found = job.program.env.iter().find(|(name, _)| &**name == "BESSEMER_ENDED");
+            let variables = job.warm.map(|warm| warm.variables).unwrap_or_default();
+            let found = variables.iter().find(|(name, _)| &**name == "BESSEMER_ENDED");
             let mut text = found.map(|(_, value)| value.to_string());
             for task in tasks(world) {
                 let name = world.name_of('t', task.id.0);
@@ -208,10 +209,10 @@ fn the_highest_number_wins_under_random_commands_and_no_row_is_left() {
         }
         for round in 0..250 {
             let (code, document) = (chance.pick(&["job", "old"]), chance.pick(&["a", "b"]));
-            let (number, mut is_new) = (round / 30 + chance.below(3), None);
+            let (number, mut order) = (round / 30 + chance.below(3), None);
             let line = match chance.below(30) {
                 0..3 => {
-                    is_new = Some(highest.get(document).is_none_or(|known| *known < number));
+                    order = Some(Some(&number).cmp(&highest.get(document)));
                     format!("submit {code} {document}-{number}?&{document}={number}")
                 }
                 3 => format!("submit {code} x{}{document}", chance.pick(&["&", "&&"])),
@@ -229,9 +230,13 @@ fn the_highest_number_wins_under_random_commands_and_no_row_is_left() {
                 check_encoding(&mut world, &line, &mut chance);
             }
             let answer = world.say(&line);
-            if let Some(is_new) = is_new {
-                assert_eq!(!answer.contains("existed"), is_new, "seed {seed}: {line}: {answer}");
-                highest.extend(is_new.then_some((document, number)));
+            if let Some(order) = order {
+                assert_eq!(answer.contains("existed"), order.is_eq(), "seed {seed}: {line}");
+                if !order.is_eq() {
+                    let task = crate::steps::view(&world, answer.split(' ').next().unwrap());
+                    assert_eq!(task.is_superseded, order.is_lt(), "seed {seed}: {line}");
+                }
+                highest.extend(order.is_gt().then_some((document, number)));
             }
             if round % 5 == 0 {
                 world.assert_invariants(&format!("seed {seed}, {line}"));

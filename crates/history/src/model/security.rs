@@ -30,6 +30,9 @@ pub struct Security {
     /// Tasks whose runner's lease has expired while a grace may keep their attempt. Check T5 decides
     /// whether it should, so the log is believed until it first rejects the attempt.
     in_doubt: BTreeSet<TaskId>,
+    /// The projects in which a job may have been superseded, which ends its token before its attempt.
+    /// The simulator's checker of superseding decides which, so there the log is believed too.
+    superseding: BTreeSet<ProjectId>,
     /// Project number of each task. No outcome names that of a scheduled or retried one.
     owners: BTreeMap<TaskId, u64>,
 }
@@ -56,6 +59,13 @@ impl Security {
         }
         let held = self.attempts.iter().filter(|(_, (_, holder))| holder == runner);
         self.in_doubt.extend(held.map(|(task, _)| *task));
+    }
+
+    /// Puts a task in doubt if it may have been superseded.
+    pub(super) fn doubt_if_superseding(&mut self, project: &ProjectId, task: TaskId) {
+        if self.superseding.contains(project) {
+            self.in_doubt.insert(task);
+        }
     }
 
     /// Ends an attempt that is in doubt, if the log has rejected its request.
@@ -89,7 +99,12 @@ impl Model {
         command: &WorkCommand,
         told: &WorkOutcome,
     ) {
-        let Security { attempts: current, owners, in_doubt, .. } = &mut self.security;
+        let Security { attempts: current, owners, in_doubt, superseding, .. } = &mut self.security;
+        if let WorkCommand::SubmitTasks { tasks } = command
+            && tasks.iter().any(|task| task.options.supersede.is_some())
+        {
+            superseding.insert(id.clone());
+        }
         let mut own = |task: TaskId, id: &ProjectId| {
             owners.extend(self.projects.get(id).map(|project| (task, project.number)));
         };

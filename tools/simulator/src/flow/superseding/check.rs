@@ -29,6 +29,8 @@ struct Model<'a> {
     /// The highest number of each document, with its task.
     newest: BTreeMap<String, (u64, TaskId)>,
     superseded_at: BTreeMap<Job, Millis>,
+    /// The jobs that were submitted after a higher number, each with that time.
+    late: BTreeMap<TaskId, Millis>,
     /// The tasks whose runner has reported arguments that do not fit.
     unfit: BTreeSet<TaskId>,
 }
@@ -69,10 +71,11 @@ impl<'a> Model<'a> {
     fn submit(&mut self, at: Millis, job: Job, outcome: &WorkOutcome, findings: &mut Findings) {
         let (document, number) = job;
         let newest = self.newest.get(&document).copied();
-        let winner = newest.filter(|(highest, _)| *highest >= number);
-        findings.count("lower numbers ignored", winner.is_some_and(|it| it.0 > number));
-        match (outcome, winner) {
-            (WorkOutcome::Deduplicated { ids, .. }, Some((_, task))) if ids[0] == task => {}
+        match (outcome, newest.filter(|(highest, _)| *highest >= number)) {
+            (WorkOutcome::Deduplicated { ids, .. }, Some(same)) if same == (number, ids[0]) => {}
+            (WorkOutcome::Submitted { ids }, Some((highest, _))) if highest > number => {
+                self.late.insert(ids[0], at);
+            }
             (WorkOutcome::Submitted { ids }, None) => {
                 self.superseded_at.extend(newest.map(|(old, _)| ((document.clone(), old), at)));
                 self.newest.insert(document, (number, ids[0]));
@@ -86,7 +89,7 @@ impl<'a> Model<'a> {
     /// Events of the same millisecond may have either order.
     fn check_task(&self, task: &TaskView, job: &Job, findings: &mut Findings) {
         let (id, is_job) = (task.id, task.code_name.as_str() == JOB);
-        let at = self.superseded_at.get(job).copied();
+        let at = self.late.get(&id).or(self.superseded_at.get(job)).copied();
         let deadline =
             at.map_or(NEVER, |at| if is_job { at } else { at.after(DESCENDANTS_WITHIN) });
         let ended_at = task.ended_at.unwrap_or(NEVER);
@@ -101,6 +104,11 @@ impl<'a> Model<'a> {
         });
         let has_failed_as_unfit = task.cause == Some(Cause::Unfit);
         findings.require(!has_failed_as_unfit, || format!("{id} failed instead of waiting"));
+        if self.late.contains_key(&id) {
+            findings.count("late jobs superseded", true);
+            let has_lost = is_cancelled && task.attempts.is_empty() && task.ended_at == at;
+            findings.require(has_lost, || format!("{id} came late, and went on: {task:?}"));
+        }
 
         let was_suspended = task.attempts.last().is_some_and(|attempt| attempt.suspended);
         findings.count("suspended jobs superseded", is_job && is_cancelled && was_suspended);
@@ -155,7 +163,8 @@ pub(crate) fn check(
         let job = job_of(&payload).expect("it names its job");
         model.check_task(task, &job, findings);
         check_hooks(task, &all, findings);
-        jobs.extend((task.code_name.as_str() == JOB).then_some((task, job)));
+        let has_competed = task.code_name.as_str() == JOB && !model.late.contains_key(&task.id);
+        jobs.extend(has_competed.then_some((task, job)));
     }
     check_order(&jobs, findings);
     Ok(())
