@@ -456,9 +456,10 @@ impl Handler for RetryTaskRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let (task, delay) = (cx.task_id(&self.task).await?, Millis(self.delay_ms));
         let pool = Some(self.pool).filter(|pool| !pool.is_empty()).map(PoolName::new);
-        if let Some(payload) = &self.payload {
-            let (found, _) = cx.service.task(&cx.caller, &cx.project, task, cx.freshness).await?;
-            super::payloads::check(cx, &found.code_name, payload)?;
+        if let Some(payload) = &self.payload
+            && let Some(function) = cx.service.function_of(&cx.project, task)?
+        {
+            super::payloads::check(cx, &function, payload)?;
         }
         let options = bessemer_service::RetryOptions {
             delay,

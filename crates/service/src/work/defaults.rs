@@ -2,7 +2,7 @@
 
 use bessemer_engine::read_work::{self, RunnerView};
 use bessemer_model::work::{CodeRef, CodeSettings, Requirements, TaskDefaults};
-use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Request};
+use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Request, TaskId};
 
 use crate::failure::ServiceError;
 use crate::service::Service;
@@ -51,6 +51,16 @@ impl Service {
         let code = CodeRef::Name(code.clone());
         let found = self.look(project, |rows| read_work::code(rows, project, &code))?;
         Ok(found.is_none_or(|code| code.settings.program.warm))
+    }
+
+    /// The name of a task's function, if this node has the task. It checks no permission, so the
+    /// name must not be shown to the caller.
+    pub fn function_of(
+        &self,
+        project: &ProjectId,
+        task: TaskId,
+    ) -> Result<Option<CodeName>, ServiceError> {
+        Ok(self.look(project, |rows| read_work::task(rows, project, task))?.map(|it| it.code_name))
     }
 
     /// A warning if no runner could take tasks with these defaults.
