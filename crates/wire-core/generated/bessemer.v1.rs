@@ -7297,8 +7297,9 @@ pub struct NewTask {
     #[prost(string, tag = "171")]
     pub early_id: ::prost::alloc::string::String,
     /// With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
-    /// number than the value has had cancels the older job and its children. Any other submit returns
-    /// the newest job, even if that has ended. The number is remembered as `once` is.
+    /// number than the value has had cancels the older job and its children. A job with a lower number
+    /// is cancelled at once, and the same number returns the newest job. The highest number is
+    /// remembered as `once` is.
     #[prost(uint64, optional, tag = "180")]
     pub supersede: ::core::option::Option<u64>,
     /// What each start counts as under the highest rate of the code package, instead of 1, up to

@@ -370,7 +370,14 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         },
         RETRY_TASK => {
             let (task, delay) = (TaskId(reader.fixed()?), Millis(reader.var()?));
-            WorkCommand::RetryTask { task, delay, pool: None, keeps_due: false, fresh: false, payload: None }
+            WorkCommand::RetryTask {
+                task,
+                delay,
+                pool: None,
+                keeps_due: false,
+                fresh: false,
+                payload: None,
+            }
         }
         APPEND_STREAM => WorkCommand::AppendStream(stream::take_command(reader)?.into()),
         STEP => WorkCommand::Step(step::take_command(reader)?.into()),

@@ -110,9 +110,10 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
         (Table::Row, [b'H', ..]) | (Table::Index, [b'K', ..]) => Rule::OrderingKeys,
         (Table::Row, [b'd' | b'h', ..]) | (Table::Index, [b'y', ..]) => Rule::Push,
         (Table::Row, [b'C' | b'^' | b'?', ..])
-        | (Table::Index, [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G' | b'[' | b']' | b'}' | b'~', ..]) => {
-            Rule::Tasks
-        }
+        | (
+            Table::Index,
+            [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G' | b'[' | b']' | b'}' | b'~', ..],
+        ) => Rule::Tasks,
         (Table::Row, [b'R' | b'<', ..]) | (Table::Index, [b'B' | b'N', ..]) => Rule::TaskKeys,
         (Table::Row, [b'=' | b'+', ..]) => Rule::UniqueTasks,
         (Table::Row, [b'_', ..]) if !is_deleted(rows, number_at(key, 1).ok()?) => Rule::UniqueTasks,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_model::work::Cost;
 use bessemer_model::rejection::Counted;
+use bessemer_model::work::Cost;
 use bessemer_model::work::{
     CodeRef, End, NewTask, Resource, RetryHint, TaskOptions, TaskState, Unique, failure,
 };
@@ -58,7 +58,10 @@ pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Ref
             supersede: given.supersede,
             cost: Cost {
                 amount: given.cost,
-                of_limits: limit_costs.into_iter().map(|(name, cost)| (name.into(), cost)).collect(),
+                of_limits: limit_costs
+                    .into_iter()
+                    .map(|(name, cost)| (name.into(), cost))
+                    .collect(),
             },
             is_checked: given.checked_arguments,
         },

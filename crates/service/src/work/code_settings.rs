@@ -317,7 +317,8 @@ mod tests {
         };
         let CodeSettings {
             program: Program { handler, warm, cpus, disk_mib, shm_mib, devices, volumes, .. },
-            scheduling: Scheduling { on_success, on_failure, on_cancel, aliases, warm_min, defaults, .. },
+            scheduling:
+                Scheduling { on_success, on_failure, on_cancel, aliases, warm_min, defaults, .. },
             ..
         } = full();
         let expected = CodeSettings {

@@ -23,9 +23,13 @@ const IN_FLIGHT_MAX: usize = 100;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BulkAction {
     Retry(RetryOptions),
-    Cancel { keep_running: bool },
+    Cancel {
+        keep_running: bool,
+    },
     /// With `cancels`, unfinished tasks are cancelled first, without their hooks.
-    Delete { cancels: bool },
+    Delete {
+        cancels: bool,
+    },
 }
 
 /// Each distinct task of a request is changed, skipped, kept or remaining.
@@ -150,7 +154,9 @@ impl Service {
                     Ok(false) => outcome.skipped += 1,
                     Err(ServiceError::Rejected(
                         why @ (Rejection::RunBusy { .. } | Rejection::TaskGroupBusy { .. }),
-                    )) if matches!(action, BulkAction::Delete { .. }) => outcome.kept.push((*id, why)),
+                    )) if matches!(action, BulkAction::Delete { .. }) => {
+                        outcome.kept.push((*id, why))
+                    }
                     Err(error) => {
                         outcome.remaining.push(*id);
                         // Any other error would claim that nothing was applied.

@@ -56,7 +56,14 @@ fn submit(once: &str) -> WorkCommand {
 }
 
 fn retry(task: TaskId) -> WorkCommand {
-    WorkCommand::RetryTask { task, delay: Millis::ZERO, pool: None, keeps_due: false, fresh: false, payload: None }
+    WorkCommand::RetryTask {
+        task,
+        delay: Millis::ZERO,
+        pool: None,
+        keeps_due: false,
+        fresh: false,
+        payload: None,
+    }
 }
 
 fn edit_usage(state: &mut State, edit: impl FnOnce(&mut WorkUsage)) {
