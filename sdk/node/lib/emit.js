@@ -23,6 +23,9 @@ const warned = new WeakSet();
 
 /** @param {unknown} value */
 function encode(value) {
+  if (typeof value === "function" || typeof value === "symbol") {
+    throw new TypeError(`The emitted value is a ${typeof value}, which is not JSON.`);
+  }
   const text = JSON.stringify(packResult("The emitted value", value, false).value);
   const bytes = Buffer.byteLength(text);
   if (bytes <= ITEM_BYTES_MAX) return text;

@@ -106,6 +106,7 @@ test("a value that cannot be sent throws at the call, also outside a task", () =
   const { emit } = current();
   emit("x".repeat(65_534));
   assert.throws(() => emit("é".repeat(32_768)), { name: "TypeError", message: /65538 bytes/ });
+  assert.throws(() => emit(String), { name: "TypeError", message: /is a function/ });
   assert.throws(() => emit({ all: new Map() }), {
     name: "TypeError",
     message: /Map at the key all/,
