@@ -177,7 +177,7 @@ fn check_tasks(world: &World, highest: &BTreeMap<&str, u64>, seed: u64) {
     let all = tasks(world);
     for task in all.iter().filter(|task| task.code_name.as_str() != "hook") {
         let payload = payload(world, task);
-        if let Some((document, number)) = payload.split_once('-') {
+        if let Some((document, number)) = payload.split_once('-').filter(|it| it.0.len() == 1) {
             let is_old = number.parse::<u64>().unwrap() < highest[document];
             let is_over = task.ended_at.is_some() || task.is_superseded;
             assert!(if is_old { is_over } else { !task.is_superseded }, "seed {seed}: {task:?}");
