@@ -76,6 +76,14 @@ fn job_end(view: &dyn KvRead, id: TaskId, row: &TaskRow) -> Result<Option<JobEnd
             Some(Some(_)) | None => {}
         }
     }
+    // Only `again` links the tries from before cluster version 6, until the upgrade has reached them.
+    let mut again = find(last.task)?.and_then(|it| it.again);
+    while let Some(next) = again
+        && let Some(found) = find(next)?.filter(|it| it.stream_job(next) == row.stream_job(id))
+    {
+        let Some(end) = end_of(next, &found) else { return Ok(None) };
+        (last, again) = (end, found.again);
+    }
     Ok(Some(last))
 }
 
