@@ -108,7 +108,10 @@ pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Re
     }
     let (mut seen, mut kept) = (BTreeSet::from_iter(ids.clone()), Vec::new());
     let deadline = Instant::now() + STOP_WAIT_MAX;
-    while !args.dry_run {
+    loop {
+        if args.dry_run {
+            break;
+        }
         kept = delete_all(&mut session, &ids, cancel).await?;
         if kept.is_empty() || !cancel || Instant::now() >= deadline {
             break;
