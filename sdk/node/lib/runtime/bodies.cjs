@@ -35,6 +35,7 @@ function report(error) {
   const bessemerCause = typeof error?.bessemerCause === "string" ? error.bessemerCause : undefined;
   const isThrottled = bessemerCause === "throttled";
   if (isThrottled) console.error(`Rate limited: the task runs again in ${error.bessemerRetry} s.`);
+  else if (bessemerCause === "unfit") console.error(`The arguments do not fit: ${error.message}`);
   else console.error(error);
   const text = error?.message ?? error;
   const errorMessage = (typeof text === "string" ? text : inspect(text)).slice(

@@ -144,11 +144,11 @@ class Handler:
 
         return Annotations(self)
 
-    def require_shape(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+    def require_shape(self, args: Sequence[Any], kwargs: Mapping[str, Any], hint: str = "") -> None:
         try:
             self.check_shape(len(args), *kwargs)
         except TypeError as error:
-            raise unfit(f"{error}. {PAYLOAD_FORM}") from None
+            raise unfit(f"{error}. {hint}".strip()) from None
 
     def convert(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Arguments:
         try:
@@ -263,7 +263,8 @@ class Handler:
             args, kwargs = await self.arguments(io, event, attempt, group)
         except (PermanentError, TypeError) as error:
             raise unfit(str(error)) from None
-        self.require_shape(args, kwargs)
+        has_form = isinstance(event, dict) and ("args" in event or "kwargs" in event)
+        self.require_shape(args, kwargs, "" if has_form else PAYLOAD_FORM)
         return self.convert(args, kwargs)
 
     async def arguments(self, io: Io, event: Any, attempt: Attempt, group: str | None) -> Arguments:

@@ -67,6 +67,8 @@ def report(error: BaseException) -> bytes:
     cause = vars(error).get("bessemer_cause", getattr(type(error), "bessemer_cause", None))
     if cause == "throttled":
         sys.stderr.write(f"Rate limited: the task runs again in {retry_hint(error)} s.\n")
+    elif cause == "unfit":
+        sys.stderr.write(printable(f"The arguments do not fit: {error}\n"))
     elif vars(error).get("bessemer_logged") is not True:
         sys.stderr.write(trace)
     trace = trace[:TRACE_END_LENGTH] + trace[TRACE_END_LENGTH:][-TRACE_END_LENGTH:]
