@@ -93,7 +93,8 @@ class Costs(LimitTest):
 
         expensive, waiting = self.submit("charge", 2, cost=1_000_000_000)
         self.assertEqual(self.ended(expensive)["state"], "complete")
-        self.assertIn("limit tokens has a rate limit of 2000000/m", self.do("task explain", waiting))
+        hint = self.do("task explain", waiting)
+        self.assertIn("limit tokens has a rate limit of 2000000/m", hint)
         self.do("limit set other")
         self.do("code limits charge --limit requests --limit other")
         self.assertEqual(self.ended(waiting)["state"], "complete")

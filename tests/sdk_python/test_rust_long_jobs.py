@@ -7,7 +7,6 @@ import json
 from typing import Any
 
 import test_rust_serve as rust
-
 from testkit import wait_until
 
 

@@ -99,7 +99,9 @@ class BatchHandler(Handler):
         item = {**self.describe_parameter(self.parameter), "kind": "positional", "required": True}
         return {"min": 1, "max": 1, "parameters": [item]}
 
-    def require_shape(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
+    def require_shape(
+        self, args: Sequence[Any], kwargs: Mapping[str, Any], hint: str = ""
+    ) -> None:
         try:
             self.bind(args, kwargs)
         except TypeError as error:

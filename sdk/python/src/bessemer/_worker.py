@@ -144,7 +144,9 @@ class Handler:
 
         return Annotations(self)
 
-    def require_shape(self, args: Sequence[Any], kwargs: Mapping[str, Any], hint: str = "") -> None:
+    def require_shape(
+        self, args: Sequence[Any], kwargs: Mapping[str, Any], hint: str = ""
+    ) -> None:
         try:
             self.check_shape(len(args), *kwargs)
         except TypeError as error:
