@@ -62,7 +62,8 @@ def groups(directory):
 
 def groups_left(directory):
     """Those of attempts: more than the two that are ready for the next ones."""
-    inner = [[child for child in parent.iterdir() if child.is_dir()] for parent in groups(directory)]
+    # A group may be removed meanwhile, which `os.walk` tolerates.
+    inner = [next(os.walk(parent), (None, []))[1] for parent in groups(directory)]
     return [children for children in inner if len(children) > 2]
 
 

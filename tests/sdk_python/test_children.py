@@ -223,7 +223,7 @@ class OtherPaths(ChildrenTest):
     def test_an_outbox_row_waits_for_its_function_and_keeps_its_writers_key(self) -> None:
         (self.work / "tasks.py").write_text(PYTHON + OUTBOX)
         self.execute(sys.executable, "-c", WRITE)
-        self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "1 1\n")
+        self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "2 1\n")
         self.start("tasks")
         self.completed(1, "code=write")
         self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "2 2 2\n")

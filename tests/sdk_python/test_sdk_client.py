@@ -221,9 +221,11 @@ def test_a_payload_that_does_not_fit_is_an_error():
         client_context = mock.Mock(custom={})
         get_remaining_time_in_millis = None
 
-    for event in {"detail-type": "Scheduled Event"}, {"args": [1, 2]}, {"args": 1}:
+    for event in {"detail-type": "Scheduled Event"}, {"args": 1}:
         with pytest.raises(bessemer.PermanentError, match="payload"):
             notify(event, Context())
+    with pytest.raises(bessemer.PermanentError, match=r"too many positional arguments\.$"):
+        notify({"args": [1, 2]}, Context())
     assert notify({"kwargs": {"user_id": 7}}, Context()) == "notified 7"
 
 
