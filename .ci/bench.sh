@@ -28,7 +28,7 @@ shared_limits 300 the job rate under a shared limit relative to a function's own
 task_storage 240 rows per task relative to a release, and a backup with and without compression
 moves        60 another project's throughput while 100,000 tasks move to new revisions
 steps       170 a durable step relative to a post; job rate and memory with 100,000 sleeping tasks
-streams     110 a stream's first item relative to invoke, the job rate beside streams, and batches
+streams      80 a stream's first item relative to invoke, the job rate beside streams, and batches
 tasks       240 task start latency and throughput
 starts      200 task start latency in containers; needs root and Docker
 egress      150 warm container starts with egress relative to those without; needs root and Docker

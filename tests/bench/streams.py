@@ -169,10 +169,10 @@ def workers(system: Bessemer, streams: int) -> Iterator[None]:
 def main() -> None:
     parser = driver.arguments(__doc__, rounds=3)
     add = parser.add_argument
-    add("--samples", type=driver.positive, default=40, help="first items per round")
+    add("--samples", type=driver.positive, default=30, help="first items per round")
     add("--streams", type=driver.positive, default=200, help="jobs that emit")
-    add("--jobs", type=driver.positive, default=5000, help="jobs per round beside those")
-    add("--backlog", type=driver.positive, default=1500, help="the smaller backlog of batches")
+    add("--jobs", type=driver.positive, default=500, help="jobs per round beside those")
+    add("--backlog", type=driver.positive, default=200, help="the smaller backlog of batches")
     add("--set", action="append", default=[], metavar="KEY=VALUE", help="a node setting, in TOML")
     options = parser.parse_args()
     options.dir = options.dir.absolute()
