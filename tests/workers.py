@@ -63,7 +63,7 @@ def groups(directory):
 def groups_left(directory):
     """Those of attempts: more than the two that are ready for the next ones."""
     # A group may be removed meanwhile, which `os.walk` tolerates.
-    inner = [next(os.walk(parent), (None, []))[1] for parent in groups(directory)]
+    inner = [[parent / name for name in next(os.walk(parent), (None, []))[1]] for parent in groups(directory)]
     return [children for children in inner if len(children) > 2]
 
 
