@@ -39,7 +39,10 @@ def run(script: str, *arguments: str, status: int = 0) -> str:
         )
     print(output := log.read_text(errors="replace"))
     if done.returncode not in (status, skips.STATUS):
-        pytest.fail(f"{script} exited with {done.returncode}; its files are in {work}", False)
+        # CI viewers keep only the summary, so it repeats what a history checker has found.
+        found = re.findall(r"VIOLATED.*(?:\n {13}.*)?", output)
+        summary = "; ".join([*(" ".join(it.split()) for it in found), f"its files are in {work}"])
+        pytest.fail(f"{script} exited with {done.returncode}: {summary}", False)
     reasons = skipped.read_text().replace("\t", ": ").splitlines() if skipped.exists() else []
     shutil.rmtree(work, ignore_errors=True)
     if reasons or done.returncode == skips.STATUS:
