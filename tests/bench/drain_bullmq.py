@@ -11,15 +11,13 @@ import sys
 from typing import Any
 
 import bullmq
+import drain_job
 
 OPTIONS = {"connection": f"{os.environ['REDIS_URL']}/0?max_connections=1000"}
 
 
 async def job(given: Any, _token: str) -> int:
-    number, seconds = given.data
-    if seconds:
-        await asyncio.sleep(seconds)
-    return int(number)
+    return await drain_job.async_work(*given.data)
 
 
 async def submit(count: int, seconds: float) -> None:

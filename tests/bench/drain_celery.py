@@ -2,9 +2,9 @@
 
 import os
 import sys
-import time
 
 import celery
+import drain_job
 
 url = os.environ.get("REDIS_URL")
 app = celery.Celery("drain", broker=url and f"{url}/0", backend=url and f"{url}/1")
@@ -14,14 +14,7 @@ if not url:
 
     bessemer.celery.install(app)
 
-
-def work(number: int, seconds: float) -> int:
-    if seconds:
-        time.sleep(seconds)
-    return number
-
-
-job = app.task(work, name="job")
+job = app.task(drain_job.work, name="job")
 
 if __name__ == "__main__":
     for number in range(int(sys.argv[1])):

@@ -2,8 +2,8 @@
 
 import os
 import sys
-import time
 
+import drain_job
 import dramatiq
 from dramatiq.brokers.redis import RedisBroker
 from dramatiq.results import Results
@@ -16,14 +16,7 @@ broker = RedisBroker(url=f"{os.environ['REDIS_URL']}/0?{OPTIONS}")
 broker.add_middleware(Results(backend=RedisBackend(url=f"{os.environ['REDIS_URL']}/1?{OPTIONS}")))
 dramatiq.set_broker(broker)
 
-
-def work(number: int, seconds: float) -> int:
-    if seconds:
-        time.sleep(seconds)
-    return number
-
-
-job = dramatiq.actor(work, store_results=True)
+job = dramatiq.actor(drain_job.work, store_results=True)
 
 if __name__ == "__main__":
     for number in range(int(sys.argv[1])):

@@ -12,14 +12,13 @@ import sys
 from typing import Any
 
 import asyncpg
+import drain_job
 import pgqueuer
 import uvloop
 
 
 async def job(given: Any) -> None:
-    _number, seconds = json.loads(given.payload)
-    if seconds:
-        await asyncio.sleep(seconds)
+    await drain_job.async_work(*json.loads(given.payload))
 
 
 async def submit(count: int, seconds: float) -> None:

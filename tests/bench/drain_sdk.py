@@ -1,16 +1,14 @@
 """The SDK's application of `jobs_drain.py`. As a script, it submits COUNT jobs of SECONDS each."""
 
 import sys
-import time
 
 import bessemer
+import drain_job
 
 
 @bessemer.task
 def job(number: int, seconds: float) -> int:
-    if seconds:
-        time.sleep(seconds)
-    return number
+    return drain_job.work(number, seconds)
 
 
 if __name__ == "__main__":

@@ -4,21 +4,14 @@ import asyncio
 import os
 import sys
 
+import drain_job
 from taskiq_redis import RedisAsyncResultBackend, RedisStreamBroker
 
 URL = os.environ["REDIS_URL"]
 
 # Of Taskiq's brokers for Redis, only the one with streams acknowledges jobs.
 broker = RedisStreamBroker(f"{URL}/0").with_result_backend(RedisAsyncResultBackend(f"{URL}/1"))
-
-
-async def work(number: int, seconds: float) -> int:
-    if seconds:
-        await asyncio.sleep(seconds)
-    return number
-
-
-job = broker.register_task(work, task_name="job")
+job = broker.register_task(drain_job.async_work, task_name="job")
 
 
 async def submit(count: int, seconds: float) -> None:

@@ -2,8 +2,8 @@
 
 docs/project/performance.md describes the systems, and the parts for which it gives figures.
 `--baseline BINARY` adds a second Bessemer cluster and worker to the parts `empty`, `wide`,
-`waiting`, `backlog`, `unchanged` and `latencies`, so that one run shows the effect of a change.
-Both sides use the checkout's Python SDK.
+`waiting`, `distant`, `backlog`, `unchanged` and `latencies`, so that one run shows the effect of a
+change. Both sides use the checkout's Python SDK.
 
 The part `steady` measures the worker's memory while it runs 200,000 jobs of the `waiting` kind. The
 part `latencies` measures these:
@@ -57,26 +57,32 @@ import bessemer
 import driver
 import jobs_celery
 import jobs_cluster
+import jobs_delay
+import jobs_drain
 import jobs_postgres
 import jobs_redis
 import testkit as clusters
 from driver import positive
 from jobs_cluster import BATCH, POST_MAX, Bessemer
-from jobs_drain import HERE, Backlog, BullMq, OnBessemer, OnRedis, drain, reach, workers_mib
+from jobs_drain import HERE, Backlog, BullMq, Distant, OnBessemer, OnRedis, Rounds, workers_mib
 from jobs_load import SLOTS, TIMEOUT_S, Call, Round, closed_loop, event, metered, processes
 from loads import Api
 from testkit import engine as containers
 from testkit import skips
 
 PARTS = (
-    *("empty", "wide", "waiting", "backlog", "unchanged", "latencies", "callers", "sdk"),
-    *("worker", "lone", "batches", "fresh", "package", "containers", "memory", "steady"),
+    *("empty", "wide", "waiting", "distant", "backlog", "unchanged", "latencies", "callers"),
+    *("sdk", "worker", "lone", "batches", "fresh", "package", "containers", "memory", "steady"),
 )
+PEERS = ("Taskiq", "PgQueuer", "Dramatiq", "BullMQ")
 ROLES = ("servers", "shims", "workers", "callers", "other", "idle")
+BASELINE = "baseline"
 CALLERS = 16
 # Between lone jobs, so that each finds the system idle.
 PAUSE_S = 0.01
 WAIT_S = 0.5
+# Of the part `distant`.
+SHORT_JOB_S, ROUND_TRIP_S = 0.005, 0.002
 CELERY_TARGETS = {"delay()": "at most 120%", "link of a chain": "at most 100%"}
 
 
@@ -119,8 +125,14 @@ class Benchmark:
         self.table = [["figure", "value", "compared with", "value", "ratio", "target"]]
 
     @functools.cached_property
+    def nodes(self) -> Bessemer:
+        return self.stack.enter_context(jobs_cluster.started(self.options, "processes"))
+
+    @functools.cached_property
     def ours(self) -> Bessemer:
-        system = self.stack.enter_context(jobs_cluster.running(self.options, "processes"))
+        """The nodes, with warm instances of the code package `job`."""
+        system = self.nodes
+        system.upload_job("job", *jobs_cluster.HANDLER)
         closed_loop(system, system.connect, CALLERS, 1, 0)
         return system
 
@@ -142,7 +154,8 @@ class Benchmark:
     def note(self, label: str, result: Round) -> Round:
         self.rounds[label].append(result)
         median = f", median {number(result.median_ms)} ms" if result.median_ms else ""
-        print(f"    {label}: {result.jobs} jobs in {result.seconds:.1f} s{median}", flush=True)
+        took = f"{result.jobs} jobs in {result.seconds:.1f} s, {number(rate(result))} jobs/s"
+        print(f"    {label}: {took}{median}", flush=True)
         return result
 
     def compare(
@@ -159,12 +172,15 @@ class Benchmark:
     def add_rows(
         self, part: str, figure: Callable[[Round], float], target: str, *sides: str
     ) -> None:
-        """The ratios of the first side to each other one. `target` is that of the first ratio."""
+        """The ratios of the first side to each other one. `target` is that of the first peer."""
         ours, *others = (list(map(figure, self.rounds[f"{part}, {side}"])) for side in sides)
         label = f"{part}, {sides[0]}, {UNITS[figure]}"
+        value = number(statistics.median(ours))
+        if not others:
+            self.table.append([label, value, "", "", "", ""])
         for base, theirs in zip(sides[1:], others, strict=True):
-            value, base_value = (number(statistics.median(some)) for some in (ours, theirs))
-            self.table.append([label, value, base, base_value, driver.ratio(ours, theirs), target])
+            row = [base, number(statistics.median(theirs)), driver.ratio(ours, theirs)]
+            self.table.append([label, value, *row, "" if base == BASELINE else target])
             target = ""
 
     def busy(self, system: Bessemer | jobs_celery.Celery) -> Callable[[], Round]:
@@ -211,26 +227,20 @@ class Benchmark:
         self.compare("lone job", latency, "at most 100%", sides)
 
     def drains(
-        self,
-        part: str,
-        target: str,
-        systems: Mapping[str, Backlog],
-        factor: int = 1,
-        wait_s: float = 0,
+        self, part: str, target: str, systems: Mapping[str, Backlog], count: int, wait_s: float = 0
     ) -> None:
-        count = factor * self.options.backlog
-        sides = {
-            name: functools.partial(drain, one, count, wait_s) for name, one in systems.items()
-        }
+        """`count` is the first backlog, from whose rate each system's later ones are sized."""
+        secs = self.options.secs
+        sides = {name: Rounds(one, count, wait_s, secs) for name, one in systems.items()}
         self.compare(part, rate, target, sides)
 
     def with_workers(
         self, peers: Mapping[str, Backlog], module: str, *flags: object, name: str = "Bessemer"
     ) -> dict[str, Backlog]:
         """The sides of a comparison: a worker with `flags`, the peers, and the baseline if any."""
-        sides = {name: OnBessemer(self.ours.cluster, module, *flags), **peers}
+        sides = {name: OnBessemer(self.nodes.cluster, module, *flags), **peers}
         if self.options.baseline:
-            sides["baseline"] = OnBessemer(self.baseline.cluster, module, *flags)
+            sides[BASELINE] = OnBessemer(self.baseline.cluster, module, *flags)
         return sides
 
     def functions(self, peers: Mapping[str, Backlog], *flags: object) -> dict[str, Backlog]:
@@ -244,45 +254,76 @@ class Benchmark:
         peers = {"on Redis": self.celery_on_redis(module)}
         return self.with_workers(peers, module, "--celery", f"{module}:app", name="on Bessemer")
 
-    def concurrent(self, threads: int) -> dict[str, Backlog]:
-        dramatiq = f"-m dramatiq drain_dramatiq --processes {SLOTS} --threads {threads}"
-        peers: dict[str, Backlog] = {
-            "Dramatiq": OnRedis(self.redis, "drain_dramatiq", dramatiq),
-            "BullMQ": BullMq(self.redis, "drain_bullmq", f"-m drain_bullmq work {SLOTS} {threads}"),
-        }
-        return {name: peer for name, peer in peers.items() if name not in self.options.without}
+    def redis_peers(self, threads: int, *names: str) -> dict[str, Backlog]:
+        """Those of `names` that `--peers` selects, with `threads` jobs at once in each process."""
+
+        def taskiq() -> Backlog:
+            worker = f"-m taskiq worker drain_taskiq:broker --workers {SLOTS}"
+            # At its default level, Taskiq logs each job.
+            worker += f" --max-async-tasks {threads} --log-level WARNING"
+            return OnRedis(self.redis, "drain_taskiq", worker, self.options.peers_python)
+
+        def dramatiq() -> Backlog:
+            worker = f"-m dramatiq drain_dramatiq --processes {SLOTS} --threads {threads}"
+            return OnRedis(self.redis, "drain_dramatiq", worker)
+
+        def bullmq() -> Backlog:
+            return BullMq(self.redis, "drain_bullmq", f"-m drain_bullmq work {SLOTS} {threads}")
+
+        peers = {"Taskiq": taskiq, "Dramatiq": dramatiq, "BullMQ": bullmq}
+        return {name: peers[name]() for name in names if name in self.options.peers}
 
     def empty(self) -> None:
-        # At its default level, Taskiq logs each job.
-        worker = f"-m taskiq worker drain_taskiq:broker --workers {SLOTS} --max-async-tasks 8"
-        taskiq = OnRedis(
-            self.redis, "drain_taskiq", f"{worker} --log-level WARNING", self.options.peers_python
-        )
-        systems = self.functions({"Taskiq": taskiq, **self.concurrent(8)}, "--threads", 8)
-        self.drains("empty jobs", "at least 200%", systems, 5)
+        peers = self.redis_peers(8, "Taskiq", "Dramatiq", "BullMQ")
+        target = "at least 200%" if "Taskiq" in peers else ""
+        self.drains("empty jobs", target, self.functions(peers, "--threads", 8), 5000)
 
     def wide(self) -> None:
         """Empty jobs, 100 at a time in each process."""
-        peer = jobs_postgres.running(self.options.peers_python, 100, self.options.dir)
-        try:
-            with peer as pgqueuer:
-                systems = self.functions({"PgQueuer": pgqueuer}, "--threads", 100)
-                self.drains("empty jobs, 100 at once", "at least 100%", systems, 20)
-        except unittest.SkipTest as reason:
-            skips.report("jobs relative to PgQueuer", reason)
+        peers: dict[str, Backlog] = {}
+        with contextlib.ExitStack() as stack:
+            if "PgQueuer" in self.options.peers:
+                peer = jobs_postgres.running(self.options.peers_python, 100, self.options.dir)
+                try:
+                    peers["PgQueuer"] = stack.enter_context(peer)
+                except unittest.SkipTest as reason:
+                    skips.report("jobs relative to PgQueuer", reason)
+            systems = self.functions(peers, "--threads", 100)
+            self.drains("empty jobs, 100 at once", "at least 100%", systems, 15_000)
 
     def waiting(self) -> None:
-        systems = self.functions(self.concurrent(100), "--threads", 100)
-        self.drains("waiting jobs", "at least 100%", systems, 2, WAIT_S)
+        systems = self.functions(self.redis_peers(100, "Dramatiq", "BullMQ"), "--threads", 100)
+        self.drains("waiting jobs", "at least 100%", systems, 6000, WAIT_S)
         self.add_rows("waiting jobs", memory, "at most 200%", *systems)
+
+    def distant(self) -> None:
+        """Short jobs on a worker with default settings, whose connections are delayed."""
+        part, systems, sides = "distant worker", {"Bessemer": self.nodes}, {}
+        if self.options.baseline:
+            systems[BASELINE] = self.baseline
+        with contextlib.ExitStack() as stack:
+            for side, system in systems.items():
+                direct, log = system.cluster.urls, system.cluster.directory / "proxy.log"
+                urls = stack.enter_context(jobs_delay.running(direct, ROUND_TRIP_S, log))
+                worker = Distant(system.cluster, urls)
+                slots = worker.worker_processes
+                count = round(slots * self.options.secs / SHORT_JOB_S / jobs_drain.MEASURED)
+                sides[side] = Rounds(worker, count, SHORT_JOB_S, self.options.secs)
+            added_ms = jobs_delay.request_ms(urls[0]) - jobs_delay.request_ms(direct[0])
+            self.compare(part, rate, "", sides)
+        for side in sides:
+            shares = [one.busy_s / one.seconds / slots for one in self.rounds[f"{part}, {side}"]]
+            label = f"{part}, {side}, busy time of {slots} processes at {added_ms:.1f} ms"
+            target = "" if side == BASELINE else "at least 90%"
+            self.table.append([label, driver.ratio(shares, [1] * len(shares)), "", "", "", target])
 
     def backlog(self) -> None:
         systems = self.functions({"Celery": self.celery_on_redis("drain_celery")})
-        self.drains("backlog", "at least 200%", systems)
+        self.drains("backlog", "at least 200%", systems, 1000)
 
     def unchanged(self) -> None:
         """One Celery application on both systems."""
-        self.drains("Celery's backlog", "at least 100%", self.celery_on_both("drain_celery"))
+        self.drains("Celery's backlog", "at least 100%", self.celery_on_both("drain_celery"), 1000)
 
     def latencies(self) -> None:
         """The calls of one Celery application on both systems, while they are otherwise idle."""
@@ -305,12 +346,12 @@ class Benchmark:
 
     def steady(self) -> None:
         """The memory of one worker over many waiting jobs."""
-        system = OnBessemer(self.ours.cluster, "drain_sdk", "drain_sdk", "--threads", 100)
+        system = OnBessemer(self.nodes.cluster, "drain_sdk", "drain_sdk", "--threads", 100)
         chunk, sizes = self.options.waiting_jobs // 10, []
-        with system.working():
+        with jobs_drain.journal() as records, system.working(**records.env):
             for _ in range(10):
                 system.fill(chunk, WAIT_S)
-                reach(system, chunk)
+                records.take(system, chunk)
                 sizes.append(workers_mib(system))
         label, early, late = f"workers' MiB after {10 * chunk:,} waiting jobs", sizes[1], sizes[-1]
         row = [label, number(late), f"after {2 * chunk:,}", number(early), f"{late / early:.0%}"]
@@ -321,7 +362,7 @@ class Benchmark:
         ours.upload_job("batch", "--runtime", "python", "--handler", "jobs_task.batch")
         ours.cli("queue", "create", "backlog", "--worker", "batch", "--batch", BATCH)
         ours.drain_batches(2 * SLOTS * BATCH)
-        result = self.note(label, ours.drain_batches(15 * self.options.backlog))
+        result = self.note(label, ours.drain_batches(15_000 * self.options.secs))
         self.table.append([f"{label}, jobs/s", number(rate(result)), "", "", "", ""])
 
     def fresh(self) -> None:
@@ -407,13 +448,13 @@ class Benchmark:
         print(f"    MiB after {jobs} jobs: {sizes}", flush=True)
 
     def report(self) -> None:
-        costs = [["per job", "log entries", *(f"{role}, CPU ms" for role in ROLES)]]
+        costs = [["load", "jobs per log entry", *(f"{role}, CPU ms per job" for role in ROLES)]]
         for label, rounds in self.rounds.items():
-            jobs = sum(one.jobs for one in rounds)
-            totals = [sum(one.entries for one in rounds)]
-            totals += [1000 * sum(one.cpu_s.get(role, 0) for one in rounds) for role in ROLES]
-            if any(totals):
-                costs.append([label, *(number(total / jobs) if total else "" for total in totals)])
+            jobs, entries = sum(one.jobs for one in rounds), sum(one.entries for one in rounds)
+            cpu_ms = [1000 * sum(one.cpu_s.get(role, 0) for one in rounds) for role in ROLES]
+            if any(cpu_ms):
+                cells = [jobs / entries if entries else 0, *(total / jobs for total in cpu_ms)]
+                costs.append([label, *(number(cell) if cell else "" for cell in cells)])
         driver.print_table(costs)
         figures = {key: list(map(dataclasses.asdict, some)) for key, some in self.rounds.items()}
         driver.report(self.options, {**figures, "memory_mib": self.memory_mib}, self.table)
@@ -424,10 +465,9 @@ def main() -> None:
     add = parser.add_argument
     add("--parts", nargs="+", choices=PARTS, default=PARTS, help="what to measure (default: all)")
     add("--skip", nargs="+", choices=PARTS, default=(), help="parts to leave out")
-    add("--without", nargs="+", choices=("Dramatiq", "BullMQ"), default=(), help="peers to omit")
+    add("--peers", nargs="*", choices=PEERS, default=PEERS, help="besides Celery (default: all)")
     add("--baseline", type=pathlib.Path, help="a second bessemer binary to compare with")
     add("--peers-python", required=True, help="a Python with tests/bench/requirements.txt")
-    add("--backlog", type=positive, default=3000, help="jobs of the smallest backlog")
     add("--package-mb", type=positive, default=50, help="size of the large package")
     add("--jobs", type=positive, default=500_000, help="of the memory part")
     add("--waiting-jobs", type=positive, default=200_000, help="of the steady part")

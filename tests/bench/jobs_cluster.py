@@ -26,6 +26,7 @@ NODE_SLOTS = (2, 1, 1)
 PYTHON = os.path.realpath(sys.executable)
 IMAGE = "bessemer/bench-python:1"
 LIBRARIES = ("boto3", "botocore", "s3transfer", "jmespath", "python-dateutil", "six", "urllib3")
+HANDLER = ("--runtime", "python", "--handler", "jobs_task.handler")
 BATCH = 100
 POST_MAX = 500
 
@@ -73,6 +74,7 @@ class Bessemer:
         self.cluster, self.engine = cluster, engine
         self.project = create_project(cluster, project)
         self.worker_pids: list[int] = []
+        self.worker_processes = 0
 
     def cli(self, *words: object) -> None:
         self.cluster.cli(*words, project=self.project.id)
@@ -127,22 +129,34 @@ class Bessemer:
         }
 
     @contextlib.contextmanager
-    def worker(self, *flags: object, processes: int = SLOTS, log_name: str = "") -> Iterator[None]:
-        """Runs `bessemer worker` in the directory of the benchmarks."""
-        log, env = self.cluster.directory / f"{log_name or self.project.id}.log", self.worker_env
+    def worker(
+        self,
+        *flags: object,
+        processes: int | None = SLOTS,
+        log_name: str = "",
+        env: dict[str, str] | None = None,
+    ) -> Iterator[None]:
+        """Runs `bessemer worker` in the directory of the benchmarks.
+
+        With `processes=None`, the worker chooses their number. `env` overrides `worker_env`.
+        """
+        log = self.cluster.directory / f"{log_name or self.project.id}.log"
         log.unlink(missing_ok=True)
-        command = [os.path.abspath(self.cluster.binary), "worker", "--processes", processes, *flags]
+        env = self.worker_env | (env or {})
+        size = ["--processes", processes] if processes else []
+        command = [os.path.abspath(self.cluster.binary), "worker", *size, *flags]
         with contextlib.chdir(pathlib.Path(__file__).parent):
             worker = clusters.spawn(*command, "--python", sys.executable, log=log, env=env)
         self.worker_pids = [worker.pid]
 
-        def is_ready() -> bool:
+        def ready() -> list[str]:
             if worker.poll() is not None:
                 raise clusters.Failed(f"the worker exited: {log.read_text()}")
-            return " is ready: " in log.read_text()
+            return re.findall(r" is ready: .*, (\d+) process", log.read_text())
 
         try:
-            clusters.wait_until("the worker is ready", TIMEOUT_S, is_ready)
+            sizes = clusters.wait_until("the worker is ready", TIMEOUT_S, ready)
+            self.worker_processes = int(sizes[0])
             yield
         finally:
             worker.terminate()
@@ -181,5 +195,5 @@ def running(
 ) -> Iterator[Bessemer]:
     """A cluster with the code package `job`."""
     with started(options, name, engine) as system:
-        system.upload_job("job", "--runtime", "python", "--handler", "jobs_task.handler")
+        system.upload_job("job", *HANDLER)
         yield system

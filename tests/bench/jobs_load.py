@@ -45,6 +45,8 @@ class Round:
     median_ms: float = 0
     entries: float = 0
     workers_mib: float = 0
+    # The sum of the jobs' own durations.
+    busy_s: float = 0
     cpu_s: dict[str, float] = dataclasses.field(default_factory=dict)
 
 

@@ -28,7 +28,6 @@ class PgQueuer:
     python: str
     concurrency: int
     log: pathlib.Path
-    count: int = 0
     pids: dict[int, str] = dataclasses.field(default_factory=dict)
 
     def roots(self) -> dict[int, str]:
@@ -39,39 +38,25 @@ class PgQueuer:
         return 0
 
     def fill(self, count: int, seconds: float) -> None:
-        self.count = count
         self.database.execute("TRUNCATE pgqueuer, pgqueuer_log RESTART IDENTITY")
         submit("drain_pgqueuer", count, seconds, {"PGDSN": self.server.url()}, self.python)
         # Autovacuum would have given the planner these statistics while a real backlog grew.
         self.database.execute("VACUUM ANALYZE")
 
     @contextlib.contextmanager
-    def working(self) -> Iterator[None]:
+    def working(self, **env: str) -> Iterator[None]:
         command = [self.python, HERE / "drain_pgqueuer.py", "work", SLOTS, self.concurrency]
-        with clusters.spawn(*command, log=self.log, env={"PGDSN": self.server.url()}) as workers:
+        env["PGDSN"] = self.server.url()
+        with clusters.spawn(*command, log=self.log, env=env) as workers:
             self.pids = {workers.pid: "workers"}
             try:
                 yield
             finally:
                 workers.terminate()
-        successful = self.number("SELECT count(*) FROM pgqueuer_log WHERE status = 'successful'")
-        if successful != self.count:
-            raise clusters.Failed(f"PgQueuer completed {successful} of {self.count} jobs")
-
-    def number(self, query: str) -> int:
-        return int(self.database.execute(query).fetchall()[0][0])
 
     def completed(self) -> int:
-        """Reads the log's sequence, because counting rows at each poll would slow the server.
-
-        PgQueuer logs a job when it is queued, picked and completed. A running job therefore counts
-        as half a job, which cancels out between the start and the end of a measurement.
-        """
-        logged = self.number("SELECT last_value FROM pgqueuer_log_id_seq")
-        if logged < 3 * self.count:
-            return (logged - self.count) // 2
-        # The sequence advances before the last transactions commit.
-        return self.count - self.number("SELECT count(*) FROM pgqueuer")
+        query = "SELECT count(*) FROM pgqueuer_log WHERE status = 'successful'"
+        return int(self.database.execute(query).fetchall()[0][0])
 
 
 @contextlib.contextmanager
