@@ -20,8 +20,9 @@ strain     1800 slow followers, many queues, and a short log
 soak       2760 whether resources level off under all protocols, tasks, pushes and backups
 recovery   3000 failover time for each kind of leader fault; needs root
 jobs       1500 Python jobs relative to five other job systems; its containers need root and Docker
+features    330 the cost of each feature through each interface, and workflows relative to DBOS
 preload     120 CPU time and memory of a preloaded pretalx worker relative to Celery; needs root
-outbox      240 a transaction with the outbox relative to on_commit, and a backlog relative to submit_all
+outbox       60 a transaction with the outbox relative to on_commit, also in an outage
 flow        300 many keys, a new key beside a backlog, and a large task group
 capacity    900 10,000,000 tasks through a restart, a catch-up and a restore, and their cost to others
 shared_limits 300 the job rate under a shared limit relative to a function's own limit
@@ -57,6 +58,10 @@ run_bench() {
     throughput) script=("$ROOT/tests/bench/bench.py") ;;
     release | instructions | task_storage) script+=(--released "$RELEASED") ;;
     jobs) script+=(--peers-python "$PEERS/venv/bin/python3") ;;
+    features)
+      script+=(--peers-python "$PEERS/venv/bin/python3")
+      script+=(--rust-client "$TARGET/release/examples/bench_features")
+      ;;
     preload) script+=(--venv "$CACHE/celery-applications/pretalx") ;;
     tasks) script=("$ROOT/jepsen/tasks.py" --bench --tasks 0 --kills 0) ;;
     egress) script=("$ROOT/jepsen/egress.py" --bench) name=egress-starts ;;
@@ -79,6 +84,21 @@ select_released() {
   must_step "build ${1:-the last release}" 1200 build_released "$1"
   # A step cannot set variables. This call finds the binary in the cache.
   build_released "$1" || finish
+}
+
+add_python_peers() {
+  must_step "Taskiq, PgQueuer and DBOS" 30 make_venv "$PEERS/venv" "$ROOT/tests/bench/requirements.txt"
+}
+
+# Not with --workspace, which would add the features of every crate's tests.
+build_bench_client() {
+  must_step "optimized Rust client" 300 cargo build --release --locked -p bessemer-client --example bench_features
+}
+
+features_long() {
+  add_python_peers
+  build_bench_client
+  run_bench 1800 features
 }
 
 cmd_bench() {
@@ -108,7 +128,7 @@ cmd_bench() {
       -h | --help)
         if [ "${names[0]}" = console ]; then setup browser; fi
         if [ "${names[0]}" = jobs ]; then setup jobs; fi
-        if [ "${names[0]}" = outbox ]; then setup outbox; fi
+        if [[ ${names[0]} =~ ^(outbox|features)$ ]]; then setup outbox; fi
         run_bench 60 "${names[0]}" --help
         return
         ;;
@@ -127,8 +147,9 @@ cmd_bench() {
         setup jobs
         add_redis
         add_databases
-        must_step "Taskiq and PgQueuer" 20 make_venv "$PEERS/venv" "$ROOT/tests/bench/requirements.txt"
+        add_python_peers
         ;;
+      features) setup browser; setup egress; add_databases; add_python_peers ;;
       preload) setup redis; add_redis ;;
       outbox) setup outbox ;;
       peers) setup peers ;;
@@ -136,6 +157,7 @@ cmd_bench() {
     esac
   done
   if [ -n "$build" ]; then setup build; "$build"; fi
+  if [[ -n $build && " ${names[*]} " == *" features "* ]]; then build_bench_client; fi
   cd "$CALLED_FROM" || exit
   for name in "${names[@]}"; do
     step "bench $name" "$(bench_seconds "$name")" run_bench 0 "$name" "${options[@]}"

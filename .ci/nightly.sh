@@ -71,6 +71,7 @@ soak             2760 optimized run_bench 3600 soak
 catchup           400 dist      run_jepsen 1200 catchup
 throughput        600 dist      run_bench 1500 throughput
 console           240 dist      run_bench 3600 console
+features          630 dist      features_long
 hotspots           40 dist      run_bench 300 hotspots
 instructions      600 optimized instructions_long
 peers            1000 dist      bench_peers"

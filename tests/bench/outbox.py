@@ -1,11 +1,10 @@
-"""What the outbox costs a Django transaction on PostgreSQL, and how fast a backlog is sent.
+"""What the outbox costs a Django transaction on PostgreSQL.
 
 A transaction inserts one order and submits one task, and is timed until the caller continues. The
 outage pauses all three nodes. The function is paused, so that no task runs.
 """
 
 import argparse
-import os
 import signal
 import statistics
 import time
@@ -46,13 +45,12 @@ def execute(sql: str) -> None:
         cursor.execute(sql)
 
 
-def use_new_project(cluster: clusters.Cluster) -> None:
-    project = create_project(cluster, os.urandom(8).hex())
+def use_project(cluster: clusters.Cluster) -> None:
+    project = create_project(cluster, "outbox")
     with connect(cluster, project, 0) as api:
         api.call("PUT", "/codes/job", {"command": "true"})
         api.call("POST", "/codes/job/pause")
     bessemer.configure(bessemer.Client(cluster.urls, project=project.id, token=project.token))
-    execute("TRUNCATE bessemer_outbox")
 
 
 def transaction_ms(submit: Callable[[Any], object], secs: int) -> list[float]:
@@ -74,33 +72,12 @@ def outage_ms(cluster: clusters.Cluster, secs: int) -> list[float]:
         signal_all(pids, signal.SIGCONT)
 
 
-def rate_per_s(way: str, rows: int) -> float:
-    calls = [job.call(number) for number in range(rows)]
-    if way == "submit_all":
-        started = time.monotonic()
-        bessemer.submit_all(calls)
-        return rows / (time.monotonic() - started)
-    transaction.set_autocommit(False)  # The writer leaves such rows to a sweeper.
-    for call in calls:
-        outbox.submit(call)
-    transaction.commit()
-    transaction.set_autocommit(True)
-    execute("ANALYZE bessemer_outbox")
-    started = time.monotonic()
-    if (sent := outbox.get().sweep()) != rows:
-        raise clusters.Failed(f"{sent} of {rows} rows were sent")
-    return rows / (time.monotonic() - started)
-
-
 def measure(options: argparse.Namespace, cluster: clusters.Cluster) -> driver.Figures:
     figures: driver.Figures = {}
-    use_new_project(cluster)
+    use_project(cluster)
     for way in driver.alternating(WAYS, options.rounds):
         times = transaction_ms(WAYS[way], options.secs)
         figures.setdefault(f"{way}_ms", []).append(statistics.median(times))
-    for way in "submit_all", "sweep":
-        use_new_project(cluster)
-        figures[f"{way}_per_s"] = [rate_per_s(way, options.rows)]
     times = outage_ms(cluster, options.secs * options.rounds)
     return figures | {"outage_ms": [statistics.median(times)], "outage_ms_max": [max(times)]}
 
@@ -110,25 +87,16 @@ def table(figures: driver.Figures) -> driver.Table:
     base_ms = f"{median['on_commit_ms']:.2f}"
     cost = driver.ratio(figures["outbox_ms"], figures["on_commit_ms"])
     outage = f"{median['outage_ms'] / median['on_commit_ms']:.0%}"
-    rates = [median["sweep_per_s"], median["submit_all_per_s"]]
     return [
         ["figure", "outbox", "baseline", "result", "target"],
         ["median transaction, ms", f"{median['outbox_ms']:.2f}", base_ms, cost, "up to 150%"],
         ["the same in an outage", f"{median['outage_ms']:.2f}", base_ms, outage, "up to 150%"],
         ["longest in an outage, ms", f"{median['outage_ms_max']:,.0f}", "", "", ""],
-        [
-            "backlog, tasks/s",
-            *(f"{rate:,.0f}" for rate in rates),
-            f"{rates[0] / rates[1]:.0%}",
-            "over 50%",
-        ],
     ]
 
 
 def main() -> None:
-    parser = driver.arguments(__doc__, secs=3, rounds=4)
-    parser.add_argument("--rows", type=driver.positive, default=100_000, help="waiting rows")
-    options = parser.parse_args()
+    options = driver.arguments(__doc__, secs=3, rounds=4).parse_args()
     with Postgres() as database, new_cluster(options.binary, options.dir) as cluster:
         set_up(database)
         figures = measure(options, cluster)

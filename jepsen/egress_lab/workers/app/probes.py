@@ -152,12 +152,15 @@ def measure(connections: int, megabytes: int) -> dict[str, float]:
         for _ in range(megabytes):
             connection.sendall(block)
         connection.shutdown(socket.SHUT_WR)
-        connection.recv(99)
+        if int(connection.recv(99)) != megabytes * len(block):
+            raise ConnectionError("The server has not received the whole upload.")
         found["upload_mb_s"] = megabytes / (time.perf_counter() - began)
     with socket.create_connection((SERVER, SEND_PORT)) as connection:
         began, left = time.perf_counter(), megabytes * len(block)
         while left > 0:
-            left -= connection.recv_into(block)
+            if not (received := connection.recv_into(block)):
+                raise ConnectionError("The download has ended early.")
+            left -= received
         found["download_mb_s"] = megabytes / (time.perf_counter() - began)
     return found
 

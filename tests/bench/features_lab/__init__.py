@@ -1,0 +1,1 @@
+"""The cases, clients and report of `features.py`."""

@@ -1,0 +1,1 @@
+"""One program for each interface. `base.py` describes what they have in common."""
