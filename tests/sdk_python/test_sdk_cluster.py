@@ -1,6 +1,7 @@
 """The Python SDK against a real node."""
 
 import asyncio
+import copy
 import functools
 import json
 import multiprocessing
@@ -236,6 +237,41 @@ class Queues(SdkTest):
         together = threading.Barrier(3, stop.set, timeout=60)
         self.queue.consume(lambda _: together.wait(), concurrency=3, stop=stop)
         self.assertEqual(self.counts(), [1, 0, 0, 0])
+
+    def test_concurrent_handlers_share_their_requests(self):
+        self.queue.post_all(range(160))
+        handled, stop, send = [], threading.Event(), bessemer.Client._call
+
+        def handle(message):
+            handled.append(message.body)
+            if len(handled) == 160:
+                stop.set()
+
+        with (
+            mock.patch.object(bessemer.Client, "_call", autospec=True, side_effect=send) as calls,
+            mock.patch("bessemer._consumer.POLL_SECONDS", 0),
+        ):
+            self.queue.consume(handle, concurrency=16, stop=stop)
+        self.assertEqual((sorted(handled), self.counts()), ([*range(160)], [0, 0, 0, 0]))
+        self.assertLess(calls.call_count, 160)
+
+    def test_a_lost_reservation_spares_the_acks_beside_it(self):
+        self.queue.post_all(range(8))
+        handled, stop = [], threading.Event()
+
+        async def handle(message):
+            if message.body == 5:
+                copy.copy(message).release("1h")
+            handled.append(message.body)
+            if len(handled) == 8:
+                stop.set()
+
+        with (
+            self.assertLogs("bessemer", "WARNING") as logs,
+            mock.patch("bessemer._consumer.POLL_SECONDS", 0),
+        ):
+            asyncio.run(self.queue.aconsume(handle, concurrency=8, stop=stop))
+        self.assertEqual((len(logs.output), self.counts()), (1, [0, 0, 1, 0]))
 
     def test_a_cancelled_consumer_finishes_its_message(self):
         self.queue.post_all([1, 2])

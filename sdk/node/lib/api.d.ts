@@ -1081,7 +1081,7 @@ export class Queue<T = unknown> {
    * Calls `handler` for each message, and extends its reservation meanwhile. The loop reconnects
    * after an outage, and finishes the messages that it has before it stops.
    *
-   * - If the handler returns, the message is acked.
+   * - If the handler returns, the message is acked. Concurrent handlers share those requests.
    * - If it throws `Retry`, the message returns to the queue after that error's `afterMs`.
    * - If it throws `PermanentError`, the message is buried.
    * - If it throws another error, the message returns after 1 to 2 seconds. The delay doubles with

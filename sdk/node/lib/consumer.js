@@ -1,6 +1,8 @@
 // The consumer loop.
 // Invariant: it reserves only what it can start at once, and settles all of that before it returns.
 
+const { setImmediate } = require("node:timers/promises");
+const { Acks } = require("./acks.js");
 const { pause } = require("./client.js");
 const { Unavailable, isRejected } = require("./errors.js");
 const { FUNCTION, SIGNAL, between, check, expect } = require("./options.js");
@@ -12,7 +14,8 @@ const { FUNCTION, SIGNAL, between, check, expect } = require("./options.js");
 /** Short, because a stop waits for the poll: abandoning it could strand reserved messages. */
 const POLL_MS = 2000;
 const RESERVE_RETRY_MS = 1000;
-const RESERVE_COUNT_MAX = 100;
+/** Of one reserve, and of one ack. */
+const MESSAGES_MAX = 100;
 const RESERVATION_MS_DEFAULT = 30_000;
 const BACKOFF_MS_MAX = 600_000;
 const DAY_MS = 86_400_000;
@@ -40,8 +43,9 @@ function settleFailed(message, error) {
  * @param {Handler} handler
  * @param {number} reservationMs
  * @param {Report} report
+ * @param {Acks} acks
  */
-async function deliver(message, handler, reservationMs, report) {
+async function deliver(message, handler, reservationMs, report, acks) {
   const [handled, lost] = [new AbortController(), new AbortController()];
   const { id, deliveries, raw } = message;
   const delivery = { id, deliveries, raw, signal: lost.signal };
@@ -55,15 +59,17 @@ async function deliver(message, handler, reservationMs, report) {
     }
   };
   const extending = keepReserved();
-  let settle = () => message.ack();
+  /** @param {unknown} error */
+  const onError = (error) => report(error, delivery);
+  let settle = () => acks.add({ message, onError });
   try {
     await handler(message.body, delivery);
   } catch (error) {
-    report(error, delivery);
+    onError(error);
     settle = () => settleFailed(message, error);
   }
   handled.abort();
-  if (!lost.signal.aborted) await settle().catch((error) => report(error, delivery));
+  if (!lost.signal.aborted) await settle().catch(onError);
   await extending;
 }
 
@@ -87,10 +93,11 @@ function stopController(signal) {
 /**
  * @param {string} queue
  * @param {(options: api.ReserveOptions, stop: AbortSignal) => Promise<api.Message[]>} reserve
+ * @param {import("./acks.js").AckAll} ackAll
  * @param {Handler} handler
  * @param {api.ConsumeOptions} options
  */
-async function consume(queue, reserve, handler, options) {
+async function consume(queue, reserve, ackAll, handler, options) {
   expect("The handler of consume", handler, FUNCTION);
   check("consume", options, OPTIONS);
   const { concurrency = 1, reservationMs = RESERVATION_MS_DEFAULT, onError } = options;
@@ -111,6 +118,7 @@ async function consume(queue, reserve, handler, options) {
       fail(thrown);
     }
   };
+  const acks = new Acks(ackAll, Math.min(MESSAGES_MAX, concurrency));
   let running = 0;
   let onSettled = () => {};
   const nextSettled = () =>
@@ -120,11 +128,11 @@ async function consume(queue, reserve, handler, options) {
   let lastError = "";
 
   while (!stop.signal.aborted) {
-    const count = Math.min(RESERVE_COUNT_MAX, concurrency - running);
+    const count = Math.min(MESSAGES_MAX, concurrency - running);
     try {
       for (const message of await reserve({ count, reservationMs, waitMs: POLL_MS }, stop.signal)) {
         running += 1;
-        deliver(message, handler, reservationMs, report)
+        deliver(message, handler, reservationMs, report, acks)
           .catch(fail)
           .finally(() => {
             running -= 1;
@@ -140,6 +148,8 @@ async function consume(queue, reserve, handler, options) {
       await pause(RESERVE_RETRY_MS, stop.signal);
     }
     if (running === concurrency) await nextSettled();
+    // The next reserve also serves the handlers that return in this turn of the event loop.
+    await setImmediate();
   }
   while (running > 0) await nextSettled();
   if (fatal.length > 0) throw fatal[0];

@@ -60,7 +60,7 @@ class Queue {
 
   /** @param {import("./consumer.js").Handler} handler @param {api.ConsumeOptions} options */
   consume(handler, options = {}) {
-    return consume(this.name, this.#reserve.bind(this), handler, options);
+    return consume(this.name, this.#reserve.bind(this), this.#ackAll.bind(this), handler, options);
   }
 
   info() {
@@ -97,6 +97,12 @@ class Queue {
       options.idempotencyKey,
     );
     return responses.flatMap(({ ids }) => ids);
+  }
+
+  /** @param {api.Message[]} reserved */
+  #ackAll(reserved) {
+    const messages = reserved.map(({ id, raw }) => ({ id, reservation_id: raw.reservation_id }));
+    return send(this.#client, operations.ackMessages(this.name, { messages }));
   }
 
   /** @param {api.ReserveOptions} options @param {AbortSignal} [stop] */

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import http from "node:http";
 import { describe, test } from "node:test";
 import {
   Client,
@@ -203,6 +204,22 @@ describe("with a cluster", { concurrency: true }, () => {
       onError: () => stop.abort(),
     });
     assert.deepEqual([reason, (await queue.info()).size], ["ReservationStale", 1]);
+  });
+
+  test("handlers share their acks, and a lost reservation spares the others", async (t) => {
+    const queue = new Queue("shared");
+    await queue.postAll(range(160));
+    const requests = t.mock.method(http, "request");
+    const [stop, handled, errors] = [new AbortController(), [], []];
+    const handler = (body, { raw }) => {
+      if (body === 5) raw.reservation_id = raw.reservation_id.replace(/./g, "0");
+      if (handled.push(body) === 160) stop.abort();
+    };
+    const onError = ({ code }) => errors.push(code);
+    await queue.consume(handler, { concurrency: 16, signal: stop.signal, onError });
+    assert.deepEqual([errors, (await queue.info()).size], [["ReservationStale"], 1]);
+    const acks = requests.mock.calls.filter((call) => /shared\/acks/.test(call.arguments[1].path));
+    assert.ok(acks.length > 0 && acks.length < 80, `${acks.length} acks`);
   });
 
   test("a consumer ends on an error that waiting cannot fix", async () => {

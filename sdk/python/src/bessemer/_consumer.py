@@ -18,6 +18,7 @@ from ._client import LOG, RANDOM, Client
 from ._errors import Error, Rejected, Unavailable
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._messages import Message, reserve
+from ._sharing import Acks, Reserves
 from ._values import Duration, milliseconds
 
 # A poll is never abandoned, as it may have reserved a message. So this bounds the time to stop.
@@ -50,6 +51,7 @@ class Consumer:
         if concurrency < 1 or self.reservation < 1:
             raise ValueError("concurrency must be at least 1, and reservation at least 1 second")
         self.held: set[Message] = set()
+        self.reserves, self.acks = Reserves(self.poll), Acks(concurrency)
         self.is_stopping = False
         self.failure: BaseException | None = None
         self.last_warning = ""
@@ -117,10 +119,13 @@ class Consumer:
                     if not message._is_settled:
                         LOG.warning("Cannot extend the reservation of %r: %s", message, error)
 
+    def should_stop(self) -> bool:
+        return self.is_stopping or bool(self.stop and self.stop.is_set())
+
     async def work(self, io: Io) -> None:
         try:
-            while not (self.is_stopping or (self.stop and self.stop.is_set())):
-                for message in await self.poll(io):
+            while not self.should_stop():
+                if message := await self.reserves.take(io):
                     self.held.add(message)
                     try:
                         await self.process(io, message)
@@ -129,9 +134,13 @@ class Consumer:
         except BaseException as error:
             self.is_stopping, self.failure = True, self.failure or error
 
-    async def poll(self, io: Io) -> list[Message]:
+    async def poll(self, io: Io, count: int) -> list[Message]:
+        if self.should_stop():
+            return []
         try:
-            messages = await reserve(io, self.client, self.queue, 1, POLL_SECONDS, self.reservation)
+            messages = await reserve(
+                io, self.client, self.queue, count, POLL_SECONDS, self.reservation
+            )
         except (Rejected, Unavailable) as error:
             if isinstance(error, Rejected) and error.code != "QueueMissing":
                 raise
@@ -166,7 +175,7 @@ class Consumer:
         hint = getattr(failure, "bessemer_retry", None) if isinstance(failure, Exception) else 0
         try:
             if failure is None:
-                await message._ack(io)
+                await self.acks.add(io, message)
             elif hint is False:
                 await message._bury(io)
             else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from . import _operations as operations
@@ -74,8 +75,8 @@ class Message:
         await self._client._call(io, request)
 
     async def _ack(self, io: Io) -> None:
-        handle: schemas.Handle = {"id": self.id, "reservation_id": self._reservation}
-        await self._settle(io, operations.ack_messages(self._queue, {"messages": [handle]}))
+        self._is_settled = True
+        await ack_all(io, [self])
 
     async def _release(self, io: Io, delay: Duration) -> None:
         body: schemas.ReleaseMessageRequest = {"reservation_id": self._reservation}
@@ -90,6 +91,15 @@ class Message:
         body: schemas.ExtendMessageRequest = {"reservation_id": self._reservation}
         body["timeout_ms"] = milliseconds(reservation, "reservation")
         await self._client._call(io, operations.extend_message(self._queue, self.id, body))
+
+
+async def ack_all(io: Io, messages: Sequence[Message]) -> None:
+    """Deletes 1 to 100 messages of one queue atomically."""
+    handles: list[schemas.Handle] = [
+        {"id": one.id, "reservation_id": one._reservation} for one in messages
+    ]
+    client, queue = messages[0]._client, messages[0]._queue
+    await client._call(io, operations.ack_messages(queue, {"messages": handles}))
 
 
 async def reserve(

@@ -128,6 +128,9 @@ class Queue:
         - After any other exception, the message returns in 1 to 2 seconds. The delay doubles with
           each failure, up to 10 minutes, until the message reaches the queue's dead-letter limit.
 
+        The threads share their requests: one reserve serves all that are free, and one ack covers
+        the handlers that have returned since the previous ack.
+
         If the cluster is unavailable or the queue does not exist, the loop waits. It reports these
         problems, and the exceptions of handlers, to the logger `bessemer`.
 
