@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import sys
 from unittest import mock
 
 import pytest
@@ -17,6 +18,7 @@ from alembic.migration import MigrationContext
 from bessemer import hooks
 from bessemer._functions import DEFINED, IMPORTED
 from bessemer.outbox import _sending, _sweeper, _writer
+from bessemer.outbox._table import Table
 from bessemer.sqlalchemy import Outbox, outbox_table
 from outbox_cases import OutboxTest
 from outbox_support import offline, submitted
@@ -138,6 +140,21 @@ class OnEachDatabase:
             with self.outbox._open() as table:
                 self.assertEqual(len(table.due(self.project, 2**62)), 2)
 
+    def test_a_sweep_does_little_for_each_row(self):
+        for number in range(40):
+            self.leave(job.call(number))
+        row, calls = next(self.outbox.rows()), []
+        sys.setprofile(lambda frame, event, _: calls.append(event))
+        try:
+            _sending.batch_item(row)
+        finally:
+            sys.setprofile(None)
+        self.assertLessEqual(calls.count("call"), 12)
+        with mock.patch.object(Table, "execute", autospec=True, side_effect=Table.execute) as sql:
+            self.assertEqual(self.outbox.sweep(), 40)
+        self.assertEqual(list(self.outbox.rows()), [])
+        self.assertLess(sum(len(call.args[2:]) for call in sql.call_args_list), 40)
+
     def test_a_missing_table_is_explained(self):
         self.leave(job.call(1))
         TABLE.drop(self.engine)
@@ -157,6 +174,14 @@ class OnEachDatabase:
 
 
 class Sqlite(OnEachDatabase, WithTable):
+    def test_a_malformed_id_in_a_backlog_stays_a_parameter(self):
+        for number in range(30):
+            self.leave(job.call(number))
+        with self.outbox._open() as table:
+            last = list(table.rows(False))[-1]
+            table.execute(f"UPDATE {table.name} SET id = %s WHERE id = %s", "z'", last.id)
+        self.assertEqual((self.outbox.sweep(), list(self.outbox.rows())), (30, []))
+
     def test_options_and_hooks_reach_the_task(self):
         def hook(info):
             info.options["label"] = "hooked"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence, Set
 from typing import Any, NamedTuple
 
 from .._client import LOG
@@ -103,9 +103,11 @@ def new_row(project: str, requests: Sequence[Request[Any]], key: str | None = No
     return Row(id, version, project, reference, now, now, 0, False, "", body)
 
 
-def check_fields(value: object, allowed: Collection[str], place: str = "") -> dict[str, Any]:
+def check_fields(value: object, allowed: Set[str], place: str = "") -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ValueError(f"The row is damaged: it has a {type(value).__name__} for an object.")
+    if value.keys() <= allowed:
+        return value
     for name, field in value.items():
         # `replace=False` is the default.
         if name not in allowed and field is not None and (name, field) != ("replace", False):
@@ -118,9 +120,10 @@ def check_requests(stored: Sequence[Any]) -> None:
     members_path = None
     for index, request in enumerate(stored):
         check_fields(request, {"path", "body", "trace"}, " in a request")
-        trace = check_fields(request.get("trace") or {}, {"traceparent", "tracestate"}, " in trace")
-        if not all(isinstance(value, str) for value in trace.values() if value is not None):
-            raise ValueError("The row is damaged: a trace header is not a string.")
+        if trace := request.get("trace"):
+            check_fields(trace, {"traceparent", "tracestate"}, " in trace")
+            if not all(isinstance(value, str) for value in trace.values() if value is not None):
+                raise ValueError("The row is damaged: a trace header is not a string.")
         path, body = request["path"], request["body"]
         if path == "tasks":
             check_fields(body, {"tasks"}, " in a submit")
@@ -138,16 +141,21 @@ def check_requests(stored: Sequence[Any]) -> None:
             check_fields(task, MEMBER_FIELDS, " on a member of a group")
 
 
-def stored_requests(row: Row) -> list[Request[Any]]:
-    """The requests as they were written, with their keys. Raises ValueError for a bad row."""
+def checked_body(row: Row) -> list[dict[str, Any]]:
+    """The row's `requests`. Raises ValueError for a bad row."""
     try:
-        stored = json.loads(row.body)["requests"]
+        stored: list[dict[str, Any]] = json.loads(row.body)["requests"]
         check_requests(stored)
     except (LookupError, TypeError, AttributeError, RecursionError, json.JSONDecodeError) as error:
         raise ValueError(f"The row is damaged: {type(error).__name__}: {error}") from None
     if not stored:
         raise ValueError("The row is damaged: it has no request.")
-    key = KEY_PREFIX + row.id
+    return stored
+
+
+def stored_requests(row: Row) -> list[Request[Any]]:
+    """The requests as they were written, with their keys. Raises ValueError for a bad row."""
+    stored, key = checked_body(row), KEY_PREFIX + row.id
     return [
         Request(
             "POST",
@@ -160,12 +168,16 @@ def stored_requests(row: Row) -> list[Request[Any]]:
     ]
 
 
+def age_delay(task: dict[str, Any], row: Row) -> None:
+    task["delay_ms"] = max(0, task["delay_ms"] - max(0, now_ms() - row.created_ms))
+
+
 def age_request(request: Request[Any], row: Row) -> bool:
     """Counts its times from the row's creation. Returns False if all its tasks have expired."""
     age_ms, tasks = max(0, now_ms() - row.created_ms), []
     for task in request.tasks():
         if task.get("delay_ms"):
-            task["delay_ms"] = max(0, task["delay_ms"] - age_ms)
+            age_delay(task, row)
         if task.get("expires_ms") is not None:
             task["expires_ms"] -= age_ms
             if task["expires_ms"] <= 0:

@@ -13,7 +13,7 @@ from .._client import LOG, Client
 from .._errors import Error, Rejected, Unavailable
 from .._io import Io
 from .._request import Request
-from ._format import Row, age_request, now_ms, stored_requests
+from ._format import KEY_PREFIX, Row, age_delay, age_request, checked_body, now_ms, stored_requests
 from ._table import Table
 
 # The cluster forgets the key of a deleted row after 10 minutes.
@@ -82,15 +82,19 @@ async def send_row(io: Io, client: Client, row: Row, deadline: Deadline, seconds
 def batch_item(row: Row) -> dict[str, Any] | None:
     """None for a row that is sent alone: a group, a large or damaged row, or one that expires."""
     try:
-        request, *others = stored_requests(row)
-        expires = any(task.get("expires_ms") is not None for task in request.tasks())
-        if others or expires or request.trace or request.path != "/tasks":
+        request, *others = checked_body(row)
+        is_traced = (trace := request.get("trace")) and any(trace.values())
+        if others or is_traced or request["path"] != "tasks" or len(row.body) > BATCH_BYTES_MAX:
             return None
-        age_request(request, row)
+        tasks = request["body"]["tasks"]
+        for task in tasks:
+            if task.get("expires_ms") is not None:
+                return None
+            if task.get("delay_ms"):
+                age_delay(task, row)
     except (ValueError, TypeError, RecursionError):
         return None
-    item = {"key": request.idempotency_key, "tasks": request.tasks()}
-    return item if len(row.body) <= BATCH_BYTES_MAX else None
+    return {"key": KEY_PREFIX + row.id, "tasks": list(tasks)}
 
 
 async def send_batched(

@@ -6,6 +6,7 @@ No statement takes an explicit lock or leaves state in its session.
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -20,6 +21,8 @@ COLUMNS = ", ".join(Row._fields)
 OWN = f"project = %s AND version IN {VERSIONS}"
 BATCH_ROWS_MAX, BATCH_BYTES_MAX = 500, 8 << 20
 LIST_ROWS_MAX = 100
+BOUND_IDS_MAX = 20
+ID = re.compile("[0-9a-f]{32}")
 ERROR_LENGTH_MAX = 1000
 MYSQL = ("mysql", "mariadb")
 VENDORS = ("postgresql", "sqlite", *MYSQL)
@@ -72,9 +75,23 @@ def marks(values: Sequence[object]) -> str:
     return ", ".join(["%s"] * len(values))
 
 
+def has_id(ids: Sequence[str]) -> tuple[str, Sequence[str]]:
+    """A condition and its parameters.
+
+    Drivers are slow to bind hundreds of values, so many well-formed ids become literals. The first
+    stays a parameter, because without any, some drivers would not undouble `%`.
+    """
+    if len(ids) > BOUND_IDS_MAX:
+        with contextlib.suppress(TypeError):  # In SQLite, a damaged id may have any type.
+            if all(map(ID.fullmatch, ids)):
+                literals = "', '".join(ids[1:])
+                return f"id IN (%s, '{literals}')", ids[:1]
+    return f"id IN ({marks(ids)})", ids
+
+
 def as_row(values: Sequence[Any]) -> Row:
-    row = Row(*values)
-    return row._replace(refused=bool(row.refused))
+    row = Row._make(values)
+    return row if isinstance(row.refused, bool) else row._replace(refused=bool(row.refused))
 
 
 def causes(error: BaseException | None) -> Iterator[BaseException]:
@@ -151,10 +168,12 @@ class Table:
         self.execute(f"INSERT INTO {self.name} ({COLUMNS}) VALUES ({marks(row)})", *row)
 
     def read(self, ids: Sequence[str]) -> list[Row]:
-        return self.select(f"id IN ({marks(ids)}) ORDER BY created_ms", *ids)
+        condition, bound = has_id(ids)
+        return self.select(f"{condition} ORDER BY created_ms", *bound)
 
     def existing(self, ids: Sequence[str]) -> list[str]:
-        found = self.execute(f"SELECT id FROM {self.name} WHERE id IN ({marks(ids)})", *ids)
+        condition, bound = has_id(ids)
+        found = self.execute(f"SELECT id FROM {self.name} WHERE {condition}", *bound)
         return [id for (id,) in found]
 
     def find(self, project: str, reference: str) -> list[Row]:
@@ -187,7 +206,8 @@ class Table:
         return ids
 
     def set_due(self, ids: Sequence[str], due_ms: int) -> None:
-        self.execute(f"UPDATE {self.name} SET due_ms = %s WHERE id IN ({marks(ids)})", due_ms, *ids)
+        condition, bound = has_id(ids)
+        self.execute(f"UPDATE {self.name} SET due_ms = %s WHERE {condition}", due_ms, *bound)
 
     def record_failure(self, id: str, error: str, is_refusal: bool, due_ms: int) -> None:
         """An outage does not clear an earlier refusal, or hide its error."""
@@ -199,7 +219,8 @@ class Table:
         self.execute(sql, text[:ERROR_LENGTH_MAX], due_ms, id)
 
     def delete(self, ids: Sequence[str]) -> None:
-        self.execute(f"DELETE FROM {self.name} WHERE id IN ({marks(ids)})", *ids)
+        condition, bound = has_id(ids)
+        self.execute(f"DELETE FROM {self.name} WHERE {condition}", *bound)
 
     def status(self, project: str) -> Status:
         refused = f"refused AND {OWN}"
