@@ -83,7 +83,7 @@ class Submitted(Fixture):
 
 
 class Listed(Submitted):
-    """Waiting tasks, whose labels are the inputs."""
+    """The project's newest tasks, whose labels are the inputs."""
 
     def set_up(self) -> None:
         super().set_up()

@@ -57,8 +57,8 @@ class Client:
         """Reads the job's stream to its end."""
         raise NotImplementedError
 
-    def labels(self, function: str) -> Sequence[str]:
-        """Those of the function's waiting tasks, newest first."""
+    def labels(self, count: int) -> Sequence[str]:
+        """Those of the project's newest tasks."""
         raise NotImplementedError
 
     def post(self, queue: str, bodies: Sequence[str]) -> None:
@@ -95,7 +95,7 @@ class Client:
             "group": lambda: self.group(name, inputs),
             "stream": lambda: [self.items(self.submit(name, one)) for one in inputs],
             "submit": submit,
-            "list": lambda: self.labels(name),
+            "list": lambda: self.labels(len(inputs)),
             "messages": lambda: [round_trip([one])[0] for one in inputs],
             "message_batches": lambda: round_trip(inputs),
         }

@@ -46,11 +46,12 @@ class Cli(Client):
         events = json_lines(run("task", "stream", job, "--json"))
         return [json.loads(event["value"]) for event in events if event["kind"] == "item"]
 
-    def labels(self, function: str) -> Sequence[str]:
-        listing = run(
-            "task", "list", f"--function={function}", "--state=waiting", "--all", "--json"
-        )
-        return [task["label"] for page in json_lines(listing) for task in page["tasks"]]
+    def labels(self, count: int) -> Sequence[str]:
+        tasks = list[Any]()
+        while len(tasks) < count:
+            previous = [f"--previous={task['id']}" for task in tasks[-1:]]
+            tasks += json.loads(run("task", "list", "--per-page=100", "--json", *previous))["tasks"]
+        return [task["label"] for task in tasks[:count]]
 
     def post(self, queue: str, bodies: Sequence[str]) -> None:
         run("queue", "post", queue, "--file", "-", stdin="\n".join(bodies))

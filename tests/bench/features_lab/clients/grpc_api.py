@@ -1,5 +1,6 @@
 """The unary gRPC calls, from grpcio, with the types of the Rust client's descriptors."""
 
+import itertools
 import json
 import os
 import urllib.parse
@@ -80,9 +81,8 @@ class Grpc(Client):
                 return values
             after = page.next
 
-    def labels(self, function: str) -> Sequence[str]:
-        tasks = self.pages("ListTasks", "tasks", code=function, states=["TASK_STATE_WAITING"])
-        return [task.label for task in tasks]
+    def labels(self, count: int) -> Sequence[str]:
+        return [task.label for task in itertools.islice(self.pages("ListTasks", "tasks"), count)]
 
     def post(self, queue: str, bodies: Sequence[str]) -> None:
         for some in chunks(bodies, MESSAGES_MAX):

@@ -1,5 +1,6 @@
 """The HTTP API, from Python's standard library over one connection."""
 
+import itertools
 import json
 import os
 import uuid
@@ -23,9 +24,10 @@ class Http(Client):
         return super().prepare(load, name, inputs)
 
     def pages(self, path: str, field: str) -> Iterator[Any]:
+        """`path` ends with `?` or `&`."""
         previous = ""
         while True:
-            page = self.call("GET", f"{path}&per_page=100{previous}")
+            page = self.call("GET", f"{path}per_page=100{previous}")
             yield from page[field]
             if not page.get("next"):
                 return
@@ -57,7 +59,7 @@ class Http(Client):
             self.call("POST", f"/task-groups/{name}/members", {"tasks": some})
         self.call("POST", f"/task-groups/{name}/seal")
         self.call("GET", f"/task-groups/{name}?wait_ms={WAIT_MS}")
-        members = self.pages(f"/task-groups/{name}/members?results=true", "members")
+        members = self.pages(f"/task-groups/{name}/members?results=true&", "members")
         return [json.loads(member["result"]) for member in members]
 
     def items(self, job: Any) -> Sequence[Any]:
@@ -69,9 +71,9 @@ class Http(Client):
                 return values
             after = f"&after={page['next']}"
 
-    def labels(self, function: str) -> Sequence[str]:
-        tasks = self.pages(f"/tasks?code={function}&state=waiting", "tasks")
-        return [task["label"] for task in tasks]
+    def labels(self, count: int) -> Sequence[str]:
+        tasks = self.pages("/tasks?", "tasks")
+        return [task["label"] for task in itertools.islice(tasks, count)]
 
     def post(self, queue: str, bodies: Sequence[str]) -> None:
         for some in chunks(bodies, MESSAGES_MAX):

@@ -87,8 +87,11 @@ async function prepare({ load, name, inputs }) {
       }),
     submit: () => bessemer.submitAll(calls()).then(() => []),
     list: async () => {
-      const listed = await collect(bessemer.listTasks({ function: name, state: "waiting" }));
-      return listed.map(({ label }) => label);
+      const labels = [];
+      for await (const { label } of bessemer.listTasks()) {
+        if (labels.push(label) === inputs.length) break;
+      }
+      return labels;
     },
     messages: () => inTurn(inputs, (body) => roundTrip(new Queue(name), body)),
     message_batches: () => postAndConsume(new Queue(name), inputs),

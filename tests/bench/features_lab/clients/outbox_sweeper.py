@@ -3,11 +3,13 @@
 import os
 import urllib.parse
 from typing import Any
+from unittest import mock
 
 from django.db import transaction
 
 import outbox as outbox_bench
 from bessemer.django import outbox
+from bessemer.outbox._writer import Writer
 from features_lab import app
 from features_lab.clients.base import Client, Run
 from testkit.databases import Postgres
@@ -21,13 +23,19 @@ class Sweeper(Client):
 
     def prepare(self, load: str, name: str, inputs: list[Any]) -> Run:
         outbox_bench.execute("TRUNCATE bessemer_outbox")
-        transaction.set_autocommit(False)  # The writer leaves such rows to a sweeper.
-        for text in inputs:
-            outbox.submit(getattr(app, name).call(text))
-        transaction.commit()
-        transaction.set_autocommit(True)
-        outbox_bench.execute("ANALYZE bessemer_outbox")
-        return lambda: [outbox.get().sweep()]
+        # As if the writer had died after its commit, some seconds ago.
+        with mock.patch.object(Writer, "send", lambda *_: []), transaction.atomic():
+            for text in inputs:
+                outbox.submit(getattr(app, name).call(text))
+        outbox_bench.execute("UPDATE bessemer_outbox SET due_ms = created_ms")
+        outbox_bench.execute("VACUUM ANALYZE bessemer_outbox")
+
+        def sweep() -> list[Any]:
+            if (sent := outbox.get().sweep()) != len(inputs):
+                raise RuntimeError(f"The sweep has sent {sent} of {len(inputs)} rows.")
+            return []
+
+        return sweep
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """The Python SDK, as its guides use it."""
 
 import functools
+import itertools
 import threading
 from collections.abc import Sequence
 from typing import Any
@@ -36,8 +37,8 @@ class PythonSdk(Client):
     def items(self, job: Any) -> Sequence[Any]:
         return [event.value for event in job.stream() if event.kind == "item"]
 
-    def labels(self, function: str) -> Sequence[str]:
-        return [task["label"] for task in bessemer.list_tasks(function=function, state="waiting")]
+    def labels(self, count: int) -> Sequence[str]:
+        return [task["label"] for task in itertools.islice(bessemer.list_tasks(), count)]
 
     def post(self, queue: str, bodies: Sequence[str]) -> None:
         bessemer.Queue(queue).post_all(bodies)
