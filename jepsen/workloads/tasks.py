@@ -31,8 +31,8 @@ class Tasks(Workload):
         script.write_text(WORKER.format(dir=self.dir, limit=LIMIT))
         self.command("code", "upload", "job", "--command", f"bash {script}", "--max-concurrency", str(LIMIT))
         self.sure("PUT", f"{self.project}/queues/work", {"worker": {"code": "job"}})
-        # Ids of tasks; what schedules and messages bring, by their payloads.
-        self.ids, self.due, self.sent = [], {}, 0
+        # Ids of tasks, the payloads of schedules, and the number of messages.
+        self.ids, self.due, self.sent = [], set(), 0
 
     def clients(self):
         return [self.submit, self.schedule, self.post]
@@ -50,7 +50,7 @@ class Tasks(Workload):
         payload, at_ms = f"slot-{len(self.due)}", int(time.time() * 1000) + self.chance.randrange(1000, 8000)
         task = {"task": {"code": "job", "payload": payload}, "start_at_ms": at_ms, "runs_max": 1}
         self.sure("POST", f"{self.project}/schedules", {"schedules": [task]})
-        self.due[payload] = at_ms
+        self.due.add(payload)
         time.sleep(self.chance.uniform(1.0, 3.0))
 
     def post(self):
@@ -60,8 +60,10 @@ class Tasks(Workload):
 
     def settle(self):
         def over():
+            # A schedule may fire later than the wall clock says, so its task must have been seen.
+            have_fired = self.due <= set((self.dir / "said").read_text().split())
             left = self.sure("GET", f"{self.project}/queues/work").body["size"]
-            return time.time() * 1000 > max(self.due.values(), default=0) and not left and not self.open("job")
+            return have_fired and not left and not self.open("job")
 
         try:
             clusters.wait_until("all tasks end", SETTLE_S, over, 0.5)
