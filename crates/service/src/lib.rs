@@ -144,6 +144,6 @@ pub use work::{BulkAction, BulkOutcome, FoundTask, FoundTasks, RetryOptions};
 pub use work::{Cause, FailureGroup, Failures, TaskSearch};
 pub use work::{Deployments, DescribeCode, Rollback, RollbackRequest};
 pub use work::{FailureVersion, HistoryEntry, VersionSummary, WorkerSummary};
-pub use work::{GroupRow, MemberQuery, MemberView};
+pub use work::{Child, GroupRow, MemberQuery, MemberView};
 pub use work::{StreamGrant, StreamSource};
 pub use work::{WorkerFunctions, WorkerJoin, WorkerSupply, Workers};

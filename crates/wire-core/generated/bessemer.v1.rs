@@ -7013,7 +7013,7 @@ pub struct Excerpt {
     pub after: ::prost::alloc::string::String,
 }
 /// One entry of a journal.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Step {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -7039,6 +7039,43 @@ pub struct Step {
     /// For the kind `step`, how long its function ran, if the task reported that.
     #[prost(uint64, optional, tag = "9")]
     pub run_ms: ::core::option::Option<u64>,
+    /// For the kind `tasks`, the members of its complete group, so that a replay needs no further
+    /// request. Only the task's own token gets them, for up to 100 members and 4 MiB per journal, and
+    /// not in a preview. If they are absent, read the group.
+    #[prost(message, repeated, tag = "10")]
+    pub children: ::prost::alloc::vec::Vec<StepChild>,
+}
+/// A member of the group that a wait was for. The first seven fields are those of TaskGroupMember.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepChild {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub task: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub code: ::prost::alloc::string::String,
+    /// `complete`, `failed` or `cancelled`.
+    #[prost(string, tag = "4")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub result: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bool, tag = "7")]
+    pub result_dropped: bool,
+    /// If it did not complete and its task is retained, that task's state: `error`, `timed_out` or
+    /// `cancelled`. The other fields describe that task too.
+    #[prost(string, tag = "8")]
+    pub task_state: ::prost::alloc::string::String,
+    /// Whether a newer job has cancelled it.
+    #[prost(bool, tag = "9")]
+    pub superseded: bool,
+    /// Name of the class of its exception.
+    #[prost(string, tag = "10")]
+    pub error_type: ::prost::alloc::string::String,
+    /// Stack trace of its exception.
+    #[prost(string, tag = "11")]
+    pub traceback: ::prost::alloc::string::String,
 }
 /// What a suspended task waits for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7065,7 +7102,8 @@ pub struct ListStepsRequest {
     /// Cuts each longer value to 200 bytes, followed by `…`.
     #[prost(bool, tag = "4")]
     pub preview: bool,
-    /// Reads the responding node's state without asking the leader. It may be out of date.
+    /// Reads the responding node's state without asking the leader. It may be out of date. With the
+    /// task's own token, it has everything that was saved before the attempt began.
     #[prost(bool, tag = "5")]
     pub stale: bool,
 }
@@ -7602,7 +7640,9 @@ pub struct HandedTo {
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
 }
-/// Over HTTP, the response body is the result, with its content type.
+/// Over HTTP, the response body is the result, with its content type. The fields of `source` are
+/// percent-encoded in the headers `Bessemer-Task-State`, `Bessemer-Task-Code`, `Bessemer-Task-Group`
+/// and `Bessemer-Task-Tracestate`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTaskResultRequest {
     #[prost(string, tag = "1")]
@@ -7612,6 +7652,26 @@ pub struct GetTaskResultRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "3")]
     pub stale: bool,
+    /// How long to wait for the task to end, 0 to 30,000. If it is above 0 and the task has not ended
+    /// by then, the result is empty, and the HTTP status is 202. Default 0.
+    #[prost(uint64, tag = "4")]
+    pub wait_ms: u64,
+}
+/// The task that a result belongs to, as far as a client needs it to decode the result.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResultSource {
+    /// A task that failed can have a result too.
+    #[prost(enumeration = "TaskState", tag = "1")]
+    pub state: i32,
+    /// Name of its code package.
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    /// Name of the task group of which it is a member or the callback, if any.
+    #[prost(string, optional, tag = "3")]
+    pub group: ::core::option::Option<::prost::alloc::string::String>,
+    /// W3C vendor data of its trace context, if any.
+    #[prost(string, optional, tag = "4")]
+    pub tracestate: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What a task wrote to `$RESULT_FILE` and `$RESPONSE_FILE`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7625,6 +7685,9 @@ pub struct TaskResult {
     /// The HTTP status that the task set for a route's response; 0 if it set none.
     #[prost(uint32, tag = "3")]
     pub status: u32,
+    /// Returned only by GetTaskResult.
+    #[prost(message, optional, tag = "4")]
+    pub source: ::core::option::Option<ResultSource>,
 }
 /// Over HTTP, the request body is the payload. The response is 200 with the result as its body, 502
 /// if the task did not complete, or 202 with a `Location` if it has not ended.
@@ -8610,7 +8673,7 @@ pub mod task_service_client {
                 .insert(GrpcMethod::new("bessemer.v1.TaskService", "FollowLog"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Returns what a task wrote to `$RESULT_FILE`.
+        /// Returns what a task wrote to `$RESULT_FILE`, optionally waiting for it to end.
         pub async fn get_task_result(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTaskResultRequest>,
@@ -11024,6 +11087,22 @@ pub struct HeldTask {
     /// Replaces `grace_ms` for a runner that has sent `grace_request`.
     #[prost(message, optional, tag = "210")]
     pub granted_grace: ::core::option::Option<GrantedGrace>,
+    /// Present if the attempt was assigned ahead. Only for a worker that has sent `grace_request`.
+    #[prost(message, optional, tag = "212")]
+    pub ahead: ::core::option::Option<AssignedAhead>,
+    /// The number of its shared slot. Absent if it runs alone.
+    #[prost(uint32, optional, tag = "213")]
+    pub slot: ::core::option::Option<u32>,
+}
+/// The attempt waits for a place, and is reported as `unstarted` if it finds none in 20 ms.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AssignedAhead {
+    /// Such attempts start in the order of their numbers.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// It may start once fewer attempts than this run that have the same `slot`.
+    #[prost(uint32, tag = "2")]
+    pub places: u32,
 }
 /// A grace that each join grants: the time from `started_at_ms` to that join's `clock_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11322,7 +11401,7 @@ pub struct AttemptReport {
     pub attempt: u32,
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
-    #[prost(oneof = "attempt_report::Event", tags = "4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "attempt_report::Event", tags = "4, 5, 6, 7, 8, 9, 10, 212")]
     pub event: ::core::option::Option<attempt_report::Event>,
 }
 /// Nested message and enum types in `AttemptReport`.
@@ -11345,6 +11424,9 @@ pub mod attempt_report {
         Awaiting(super::AttemptAwaiting),
         #[prost(message, tag = "10")]
         Pinned(super::AttemptPinned),
+        /// The `number` of an attempt that was assigned ahead and will not start. It does not count.
+        #[prost(uint64, tag = "212")]
+        Unstarted(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2815,6 +2815,7 @@ object!(crate::v1::GetTaskResultRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("task") }, &self.task, &mut self.task;
     2 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    3 Field { place: Place::Query, ..Field::new("wait_ms") }, &self.wait_ms, &mut self.wait_ms;
 );
 object!(crate::v1::GetWorkerDemandRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4203,6 +4204,12 @@ object!(crate::v1::ReserveMessagesRequest, self:
     5 Field::new("delete"), &self.delete, &mut self.delete;
     6 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
+object!(crate::v1::ResultSource, self:
+    0 Field { words: TaskState::WORDS, ..Field::new("state") }, &self.state, &mut self.state;
+    1 Field::new("code"), &self.code, &mut self.code;
+    2 Field::new("group"), &self.group, &mut self.group;
+    3 Field::new("tracestate"), &self.tracestate, &mut self.tracestate;
+);
 object!(crate::v1::ResumeClusterRequest, self:
     0 Field::new("tasks"), &self.tasks, &mut self.tasks;
     1 Field::new("pushes"), &self.pushes, &mut self.pushes;
@@ -4644,6 +4651,20 @@ object!(crate::v1::Step, self:
     6 Field::new("deadline_ms"), &self.deadline_ms, &mut self.deadline_ms;
     7 Field::new("ended_at_ms"), &self.ended_at_ms, &mut self.ended_at_ms;
     8 Field::new("run_ms"), &self.run_ms, &mut self.run_ms;
+    9 Field { omit_empty: true, ..Field::new("children") }, &self.children, &mut self.children;
+);
+object!(crate::v1::StepChild, self:
+    0 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
+    1 Field::new("task"), &self.task, &mut self.task;
+    2 Field::new("code"), &self.code, &mut self.code;
+    3 Field::new("state"), &self.state, &mut self.state;
+    4 Field { omit_empty: true, ..Field::new("message") }, &self.message, &mut self.message;
+    5 Field { base64_key: Some("result_base64"), ..Field::new("result") }, &self.result, &mut self.result;
+    6 Field { omit_empty: true, ..Field::new("result_dropped") }, &self.result_dropped, &mut self.result_dropped;
+    7 Field { omit_empty: true, ..Field::new("task_state") }, &self.task_state, &mut self.task_state;
+    8 Field { omit_empty: true, ..Field::new("superseded") }, &self.superseded, &mut self.superseded;
+    9 Field { omit_empty: true, ..Field::new("error_type") }, &self.error_type, &mut self.error_type;
+    10 Field { omit_empty: true, ..Field::new("traceback") }, &self.traceback, &mut self.traceback;
 );
 object!(crate::v1::StreamEvent, self:
     0 Field::new("cursor"), &self.cursor, &mut self.cursor;
@@ -4857,6 +4878,7 @@ object!(crate::v1::TaskResult, self:
     0 Field { base64_key: Some("body_base64"), ..Field::new("body") }, &self.body, &mut self.body;
     1 Field::new("content_type"), &self.content_type, &mut self.content_type;
     2 Field { omit_empty: true, ..Field::new("status") }, &self.status, &mut self.status;
+    3 Field::new("source"), &self.source, &mut self.source;
 );
 object!(crate::v1::TaskTimes, self:
     0 Field::new("created_at_ms"), &self.created_at_ms, &mut self.created_at_ms;

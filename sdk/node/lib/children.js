@@ -4,13 +4,13 @@
 const { Call } = require("./calls.js");
 const { attemptVariables } = require("./context.js");
 const { defined } = require("./definitions.js");
-const { StepError, isRejected } = require("./errors.js");
+const { StepError, TaskFailed, isRejected } = require("./errors.js");
 const { contentName, create, requestsOf } = require("./group.js");
-const { GroupHandle, Wait, readMembers } = require("./handles.js");
+const { GroupHandle, Wait, memberResult, readMembers } = require("./handles.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Journal } from "./journal.js" */
-/** @typedef {api.schemas.TaskGroupMember} Member */
+/** @typedef {api.schemas.TaskGroupMember | api.schemas.StepChild} Member */
 /** @typedef {Pick<api.Call, "task" | "options">} Child */
 
 /** The SDK of 0.5.0 named children by position, so only their number and functions are compared. */
@@ -54,7 +54,8 @@ function childNames(calls, saved) {
 
 /**
  * Returns the child of each call. Throws a StepError unless they correspond one to one.
- * @param {string} name @param {api.Call[]} calls @param {Member[]} saved
+ * @template {Member} M
+ * @param {string} name @param {api.Call[]} calls @param {M[]} saved
  */
 function match(name, calls, saved) {
   // A member without a name was added to the group by one of the children.
@@ -109,8 +110,25 @@ async function submitChildren(journal, name, calls) {
   return group;
 }
 
-/** The result or the TaskFailed of each call. @param {string} name @param {api.Call[]} calls @param {string} group */
-const readChildren = (name, calls, group) =>
-  GroupHandle.selectedResults(group, (members) => match(name, calls, members));
+/**
+ * The result or the TaskFailed of each call.
+ * @param {string} name @param {api.Call[]} calls @param {string} group
+ * @param {api.schemas.StepChild[]} [children] The group's members, if the journal has them.
+ */
+async function readChildren(name, calls, group, children) {
+  if (!children?.length) {
+    return GroupHandle.selectedResults(group, (members) => match(name, calls, members));
+  }
+  const [wait, results] = [new Wait(`group ${group}`), /** @type {unknown[]} */ ([])];
+  for (const child of match(name, calls, children)) {
+    const result = await memberResult(wait, child);
+    if (result instanceof TaskFailed && child.task_state) {
+      const { error_type: errorType = "", traceback = "", superseded = false } = child;
+      Object.assign(result, { errorType, traceback, superseded });
+    }
+    results.push(result);
+  }
+  return results;
+}
 
 module.exports = { readChildren, submitChildren };

@@ -153,8 +153,9 @@ class Journal {
     if (!BESSEMER_TOKEN && !BESSEMER_EAGER) {
       throw new StepError("Steps need the task's token. Run it on a cluster, or in testing.eager.");
     }
+    // Only the steps of earlier attempts are needed, which even a stale read has.
     return new SavedSteps((previous) =>
-      this.#send(operations.listSteps(this.taskId, { previous })),
+      this.#send(operations.listSteps(this.taskId, { previous, stale: true })),
     );
   }
 

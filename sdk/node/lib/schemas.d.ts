@@ -173,6 +173,21 @@ export interface RetryTaskResponse {
 export interface SetProgressResponse {
 }
 
+export interface StepChild {
+  name?: string;
+  task: string;
+  code: string;
+  state: string;
+  message?: string;
+  result?: string;
+  result_base64?: string;
+  result_dropped?: boolean;
+  task_state?: string;
+  superseded?: boolean;
+  error_type?: string;
+  traceback?: string;
+}
+
 export interface Step {
   name: string;
   kind?: "step" | "sleep" | "signal" | "tasks";
@@ -183,6 +198,7 @@ export interface Step {
   deadline_ms?: number;
   ended_at_ms?: number;
   run_ms?: number;
+  children?: Array<StepChild>;
 }
 
 export interface ListStepsResponse {
@@ -762,6 +778,7 @@ export interface GetTaskQuery {
 
 export interface GetTaskResultQuery {
   stale?: boolean;
+  wait_ms?: number;
 }
 
 export interface InvokeCodeQuery {

@@ -174,10 +174,10 @@ async function waitTasks(race, name, given, options = {}) {
   if (client)
     throw new StepError(`The calls of ${name} use the task's token. Remove their client.`);
   orStepError(() => refuseSupersede("waitTasks", calls));
-  const { group } = await wait(race, name, "tasks", timeoutMs, calls);
+  const { group, children } = await wait(race, name, "tasks", timeoutMs, calls);
   if (!group) return [];
   /** @type {unknown[]} */
-  const results = await readChildren(name, calls, group).catch((error) => {
+  const results = await readChildren(name, calls, group, children).catch((error) => {
     throw error instanceof GroupFailed ? permanent(error) : error;
   });
   const failure = results.find((result) => result instanceof TaskFailed);

@@ -5,16 +5,22 @@
 use bessemer_model::work::step::{
     STEP_WAIT_MAX, Step, StepAction, StepCommand, StepKind, StepState, Wait,
 };
+use bessemer_model::work::task_group::MemberState;
+use bessemer_model::work::{End, TaskState, failure};
 use bessemer_model::{Millis, Rejection, TaskId};
+use bessemer_service::{Child, MemberView};
 use bessemer_wire_core::v1::{
     self, BeginWaitRequest, ListStepsRequest, ListStepsResponse, SaveStepRequest, SignalTaskRequest,
 };
 
+use super::tasks::shown_error;
 use super::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
 const PREVIEW_BYTES_MAX: usize = 200;
+/// Of all children that come with one journal, so that a replay can keep them in memory.
+const CHILDREN_BYTES_MAX: usize = 4 << 20;
 
 impl Handler for ListStepsRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
@@ -23,10 +29,18 @@ impl Handler for ListStepsRequest {
             if self.previous.is_empty() { 0 } else { self.previous.parse().map_err(wrong)? };
         let task = cx.task_id(&self.task).await?;
         let page = cx.service.steps(&cx.caller, &cx.project, task, from, cx.freshness).await?;
-        let steps = page.steps.into_iter().map(|it| if self.preview { cut(it) } else { it });
+        let mut bytes_left = match cx.caller.attempt_of(task) {
+            Ok(_) => children_bytes(cx) * page.steps.len() / page.total.max(1) as usize,
+            Err(_) => 0,
+        };
+        let steps = page.steps.into_iter().map(|step| match self.preview {
+            true => Ok(shown(cut(step))),
+            false => with_children(cx, step, &mut bytes_left),
+        });
+        let steps = steps.collect::<Result<_, _>>()?;
         Ok(ListStepsResponse {
             run: cx.service.run_name(&cx.project, page.run).await?,
-            steps: steps.map(shown).collect(),
+            steps,
             next: page.next.map(|next| next.to_string()),
             accepts_run_ms: true,
         })
@@ -79,7 +93,48 @@ async fn write(
     action: StepAction,
 ) -> Result<v1::Step, Refusal> {
     let command = StepCommand { task, name: name.into(), action };
-    Ok(shown(cx.service.write_step(&cx.caller, &cx.project, command).await?))
+    let step = cx.service.write_step(&cx.caller, &cx.project, command).await?;
+    with_children(cx, step, &mut children_bytes(cx))
+}
+
+/// The steps of a page can fill half of a response.
+fn children_bytes(cx: &Context) -> usize {
+    cx.response_bytes_max.map_or(CHILDREN_BYTES_MAX, |max| CHILDREN_BYTES_MAX.min(max / 4))
+}
+
+fn with_children(cx: &Context, step: Step, bytes_left: &mut usize) -> Result<v1::Step, Refusal> {
+    let children = cx.service.children(&cx.caller, &cx.project, &step, bytes_left)?;
+    Ok(v1::Step { children: children.into_iter().map(shown_child).collect(), ..shown(step) })
+}
+
+fn shown_child(Child { member, failed, error }: Child) -> v1::StepChild {
+    let MemberView { row, result, .. } = member;
+    let state = match row.state {
+        MemberState::Pending => "pending",
+        MemberState::Complete => "complete",
+        MemberState::Failed => "failed",
+        MemberState::Cancelled => "cancelled",
+    };
+    let task_state = match failed.as_ref().map(|task| task.state) {
+        Some(TaskState::Ended(End::Error)) => "error",
+        Some(TaskState::Ended(End::TimedOut)) => "timed_out",
+        Some(TaskState::Ended(End::Cancelled)) => "cancelled",
+        _ => "",
+    };
+    let error = error.as_deref().and_then(shown_error).unwrap_or_default();
+    v1::StepChild {
+        name: row.name.into(),
+        task: row.task.to_string(),
+        code: row.code.to_string(),
+        state: state.into(),
+        message: failure::shown(&row.message),
+        result: result.map(Into::into),
+        result_dropped: row.is_result_dropped,
+        task_state: task_state.into(),
+        superseded: failed.is_some_and(|task| task.is_superseded),
+        error_type: error.kind,
+        traceback: error.traceback,
+    }
 }
 
 fn invalid(why: &str) -> Refusal {
@@ -130,6 +185,7 @@ fn shown(step: Step) -> v1::Step {
         deadline_ms: step.deadline.map(|at| at.0),
         ended_at_ms: step.ended_at.map(|at| at.0),
         run_ms: step.run_time.map(|time| time.0),
+        children: Vec::new(),
     }
 }
 

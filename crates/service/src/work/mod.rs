@@ -5,6 +5,7 @@
 mod applications;
 mod backlog;
 mod cause;
+mod children;
 mod code_limits;
 mod code_settings;
 mod codes;
@@ -48,6 +49,7 @@ pub use bessemer_engine::read_work::{
     AttemptView, CodeView, HandedTo, Page, RevisionView, RunnerView, ScheduleView, TaskView,
 };
 pub use cause::Cause;
+pub use children::Child;
 pub use code_settings::Keep;
 pub use codes::StoredPackage;
 pub use deployments::HistoryEntry;

@@ -6,7 +6,7 @@
 use bessemer_engine::read_steps::{self, StepPage};
 use bessemer_engine::read_task_groups::GroupRow;
 use bessemer_engine::read_work;
-use bessemer_model::work::step::{STEPS_MAX, Step, StepAction, StepCommand};
+use bessemer_model::work::step::{STEPS_MAX, Step, StepAction, StepCommand, StepKind};
 use bessemer_model::{ProjectId, Rejection, TaskId, WorkCommand, WorkOutcome};
 
 use crate::caller::{Caller, Denial};
@@ -25,6 +25,7 @@ impl Caller {
 
 impl Service {
     /// A page of the journal, oldest first, for the task itself and for callers who may read it.
+    /// A task may come from `authenticate_locally`.
     pub async fn steps(
         &self,
         caller: &Caller,
@@ -34,13 +35,18 @@ impl Service {
         freshness: Freshness,
     ) -> Result<StepPage, ServiceError> {
         caller.is_in(project)?;
-        match caller.attempt().filter(|own| own.id.task == task) {
+        let own = caller.attempt().filter(|own| own.id.task == task);
+        // A node that knows an attempt has applied all that was saved before its assignment.
+        if caller.attempt().is_some() && (own.is_none() || freshness == Freshness::Current) {
+            self.catch_up_for(project, Freshness::Current).await?;
+            self.check_still_current(caller)?;
+        }
+        match own {
             // The log would refuse only the result, after the step has had its effects.
             Some(own) if own.messages.is_some() => {
                 let why = "A queue worker cannot use steps. Submit a task that has them".into();
                 return Err(Rejection::StepInvalid { why }.into());
             }
-            // Authenticating a task's token has caught up with the leader.
             Some(_) => {}
             None => drop(self.look_at_task(caller, project, task, freshness, |_, _| Ok(())).await?),
         }
@@ -78,6 +84,9 @@ impl Service {
         project: &ProjectId,
         command: StepCommand,
     ) -> Result<Step, ServiceError> {
+        if let StepAction::Wait { kind: StepKind::Tasks, group, timeout, .. } = &command.action {
+            Box::pin(self.hold_for_children(project, command.task, group, *timeout)).await?;
+        }
         let signal = match &command.action {
             StepAction::Signal { value } => Some(value.clone()),
             StepAction::Save { .. } | StepAction::Wait { .. } => None,

@@ -230,17 +230,7 @@ impl Service {
         let view = self.view(project, freshness).await?;
         self.check_still_current(caller)?;
         let row = self.visible_group(view.as_ref(), caller, project, &resolve(caller, name))?;
-        if link_to(caller, &row).is_none_or(|link| link.member.is_some()) {
-            for code in &row.codes {
-                caller.may_read_named(project, code.as_str(), freshness)?;
-            }
-        }
-        let mut page = reads::members(view.as_ref(), &row, query)?;
-        // A message quotes the task's log, which `invoke` does not reveal.
-        for member in page.members.iter_mut().filter(|it| !caller.sees(it.row.code.as_str())) {
-            member.row.message = "".into();
-        }
-        Ok(page)
+        readable_members(view.as_ref(), caller, project, &row, query, freshness)
     }
 
     /// Names the task's group and what that waits for; empty without a group.
@@ -270,6 +260,28 @@ impl Service {
         };
         Ok(format!("The task is {role} of the group {name}, which {status}"))
     }
+}
+
+/// Refuses all but the group's callback, and callers who may read all its members: `Forbidden`.
+pub(super) fn readable_members(
+    rows: &dyn KvRead,
+    caller: &Caller,
+    project: &ProjectId,
+    row: &GroupRow,
+    query: &MemberQuery,
+    freshness: Freshness,
+) -> Result<MemberPage, ServiceError> {
+    if link_to(caller, row).is_none_or(|link| link.member.is_some()) {
+        for code in &row.codes {
+            caller.may_read_named(project, code.as_str(), freshness)?;
+        }
+    }
+    let mut page = reads::members(rows, row, query)?;
+    // A message quotes the task's log, which `invoke` does not reveal.
+    for member in page.members.iter_mut().filter(|it| !caller.sees(it.row.code.as_str())) {
+        member.row.message = "".into();
+    }
+    Ok(page)
 }
 
 fn own_link(caller: &Caller) -> Option<&GroupLink> {

@@ -41,9 +41,11 @@ M = TypeVar("M")
 V = TypeVar("V")
 C = TypeVar("C")
 
+SORTED = json.JSONEncoder(sort_keys=True)
+
 
 def digest(value: object) -> str:
-    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:32]
+    return hashlib.sha256(SORTED.encode(value).encode()).hexdigest()[:32]
 
 
 def content(call: Call[object]) -> str:
@@ -65,7 +67,7 @@ def named_members(calls: list[Call[M]]) -> list[schemas.NewTaskGroupMember]:
     return members
 
 
-async def member_result(wait: Wait, member: schemas.TaskGroupMember) -> Any:
+async def member_result(wait: Wait, member: schemas.TaskGroupMember | schemas.StepChild) -> Any:
     task, code = member["task"], member["code"]
     if member["state"] != "complete":
         message = f"Task {task} of {member['code']} {member['state']}: {member.get('message', '')}"

@@ -76,6 +76,7 @@ class Journal:
         self.run = ""
         """Empty until the journal has been read."""
         self.saved = SavedSteps(attempt)
+        self._client: Client | None = None
         self.used: set[str] = set()
         self.issued: set[object] = set()
         """The calls of `step` that have not returned, including those that are not running yet."""
@@ -93,6 +94,12 @@ class Journal:
             from .django._transactions import open_blocks
 
             self.enclosing = open_blocks()
+
+    @property
+    def client(self) -> Client:
+        """The attempt creates a new one each time."""
+        self._client = self._client or self.attempt.client
+        return self._client
 
     def key(self, name: str) -> str:
         return hashlib.sha256(f"{self.run}\n{name}".encode()).hexdigest()[:32]
@@ -162,7 +169,8 @@ class Journal:
     async def claim(self, io: Io, name: str, kind: str) -> schemas.Step | None:
         """Reserves the name for this call, and returns what earlier attempts saved under it."""
         check_name(name)
-        await self.load(io)
+        if not self.run or self.is_closed or self.attempt.is_suspended:
+            await self.load(io)
         with self.lock:
             if name in self.deferred and self.deferred[name].is_rolled_back():
                 del self.deferred[name]
@@ -182,6 +190,8 @@ class Journal:
                     "Continue in a new task."
                 )
             self.used.add(name)
+            if row and name in self.saved.values and not self.exclusive:
+                return {**row, "value": self.saved.take_held(name)}
         if row and name in self.saved.pages:
             return {**row, "value": await self.take_value(io, name)}
         return row
@@ -205,7 +215,7 @@ class Journal:
         """A reopened wait can run its children again only once the cancelled ones have stopped."""
         while True:
             try:
-                return await self.attempt.client._call(io, request)
+                return await self.client._call(io, request)
             except Rejected as error:
                 if error.code != "TaskGroupBusy":
                     raise

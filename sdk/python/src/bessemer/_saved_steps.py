@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import cast
 
 from . import _operations as operations
 from . import _schemas as schemas
@@ -16,7 +15,7 @@ CUT = "…"
 
 
 class SavedSteps:
-    """Invariant: only one caller at a time is inside `load` or `take`."""
+    """Invariant: only one caller at a time is inside `load`, `take` or `take_held`."""
 
     def __init__(self, attempt: Attempt) -> None:
         self.attempt = attempt
@@ -29,7 +28,12 @@ class SavedSteps:
         self.held_bytes = 0
 
     async def read(self, io: Io, cursor: str | None, preview: bool) -> schemas.ListStepsResponse:
-        request = operations.list_steps(self.attempt._id, previous=cursor, preview=preview or None)
+        # A stale read has the steps of earlier attempts. A script also needs those of its own
+        # attempt, which an earlier process may have saved.
+        stale = True if self.attempt._journal else None
+        request = operations.list_steps(
+            self.attempt._id, previous=cursor, preview=preview or None, stale=stale
+        )
         return await self.attempt.client._call(io, request)
 
     async def load(self, io: Io) -> str:
@@ -38,11 +42,11 @@ class SavedSteps:
         while True:
             page = await self.read(io, cursor, preview=self.held_bytes >= HELD_BYTES_MAX)
             for step in page["steps"]:
-                row = {field: value for field, value in step.items() if field != "value"}
-                self.rows[step["name"]] = cast("schemas.Step", row)
+                self.rows[step["name"]] = step
                 if "value" in step:
                     self.pages[step["name"]] = cursor
                     self.hold(step)
+                    del step["value"]
             if not (cursor := page.get("next")):
                 return page["run"]
 
@@ -69,5 +73,9 @@ class SavedSteps:
                 self.hold(step)
             cursor = page.get("next")
             assert cursor or name in self.values, "a journal keeps its steps while its job runs"
+        return self.take_held(name)
+
+    def take_held(self, name: str) -> str:
+        """The same for one of `values`."""
         del self.pages[name]
         return self.drop(name)

@@ -192,6 +192,21 @@ class SetProgressResponse(TypedDict):
     pass
 
 
+class StepChild(TypedDict):
+    name: NotRequired[str]
+    task: str
+    code: str
+    state: str
+    message: NotRequired[str]
+    result: NotRequired[str]
+    result_base64: NotRequired[str]
+    result_dropped: NotRequired[bool]
+    task_state: NotRequired[str]
+    superseded: NotRequired[bool]
+    error_type: NotRequired[str]
+    traceback: NotRequired[str]
+
+
 class Step(TypedDict):
     name: str
     kind: NotRequired[Literal["step", "sleep", "signal", "tasks"]]
@@ -202,6 +217,7 @@ class Step(TypedDict):
     deadline_ms: NotRequired[int]
     ended_at_ms: NotRequired[int]
     run_ms: NotRequired[int]
+    children: NotRequired[list[StepChild]]
 
 
 class ListStepsResponse(TypedDict):

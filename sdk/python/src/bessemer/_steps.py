@@ -380,10 +380,11 @@ async def child_results(
     children = collect(calls)
     if any(call._client for call in children):
         raise StepError(f"The calls of {name!r} use the task's token. Remove the option client.")
+    journal = journal_for(name, "tasks")
     if not (row := await wait(io, name, "tasks", timeout, children)):
         return []
     try:
-        results = await read_children(io, name, children, row["group"])
+        results = await read_children(io, journal, children, row)
         for result in () if with_failures else results:
             if isinstance(result, TaskFailed):
                 raise result
