@@ -16,7 +16,7 @@ use bessemer_service::{
     Action, Caller, Freshness, Principal, Resource, Service, ServiceError, Undo,
 };
 use bessemer_wire_core::operation::{self, Admission, Operation, Spec, Target};
-use bessemer_wire_core::v1::GetPoolTokenRequest;
+use bessemer_wire_core::v1::{GetPoolTokenRequest, ListStepsRequest};
 use http::HeaderMap;
 
 use crate::auth_events::AuthEvents;
@@ -101,9 +101,15 @@ impl Pipeline {
         address: &ClientAddress,
     ) -> Result<Identity, ServiceError> {
         let mut has_token = false;
+        // A step would otherwise cost a round trip to the leader before its commit.
+        let is_local = action(spec) == Action::Checkpoint || spec.rpc == ListStepsRequest::SPEC.rpc;
         for token in tokens {
             has_token = true;
-            let caller = match self.service.authenticate(Some(&token)).await {
+            let found = match is_local {
+                true => Box::pin(self.service.authenticate_locally(&token)).await,
+                false => self.service.authenticate(Some(&token)).await,
+            };
+            let caller = match found {
                 Err(ServiceError::Unauthorized) => continue,
                 caller => Caller { address: address.0.clone(), ..caller? },
             };

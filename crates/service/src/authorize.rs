@@ -193,9 +193,22 @@ impl Service {
         attempt: AttemptId,
     ) -> Result<Caller, ServiceError> {
         let token = TaskToken::parse(token).filter(|token| token.attempt == attempt);
-        let token = token.ok_or(ServiceError::Unauthorized)?;
+        self.authenticate_known_task(token.ok_or(ServiceError::Unauthorized)?).await
+    }
+
+    /// `authenticate` without asking the leader about an attempt that this node knows as current.
+    /// It is for a request that only proposes a command, which the log fences, or that checks the
+    /// attempt itself before it reads.
+    pub async fn authenticate_locally(&self, token: &str) -> Result<Caller, ServiceError> {
+        match TaskToken::parse(token) {
+            Some(token) => self.authenticate_known_task(token).await,
+            None => self.authenticate(Some(token)).await,
+        }
+    }
+
+    async fn authenticate_known_task(&self, token: TaskToken) -> Result<Caller, ServiceError> {
         let group = self.group_of_genuine(&token).await?;
-        match running_caller(group, attempt).await? {
+        match running_caller(group, token.attempt).await? {
             Some(caller) => Ok(caller),
             None => self.authenticate_task(token).await,
         }

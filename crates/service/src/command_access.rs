@@ -143,6 +143,9 @@ impl Service {
                 return caller.attempt_of(append.task).and_then(|_| caller.is_in(project));
             }
             WorkCommand::Step(step) => match step.action {
+                StepAction::Signal { .. } if self.may_signal_known(caller, project, step.task) => {
+                    return Ok(());
+                }
                 StepAction::Signal { .. } => (&[Signal], Subject::Task(step.task)),
                 StepAction::Save { .. } | StepAction::Wait { .. } => {
                     return caller.attempt_of(step.task).and_then(|_| caller.is_in(project));
@@ -205,6 +208,14 @@ impl Service {
             Some(pool) if actions.contains(&Invoke) => may_invoke(caller, project, &code, &pool),
             _ => Ok(()),
         }
+    }
+
+    /// Whether this node's state already shows that a scoped caller may signal the task.
+    fn may_signal_known(&self, caller: &Caller, project: &ProjectId, task: TaskId) -> bool {
+        caller.permissions().is_some()
+            && self.code_and_pool(project, Subject::Task(task)).is_ok_and(|(code, _)| {
+                caller.check_found(Signal, project, code.as_str(), Freshness::Current).is_ok()
+            })
     }
 
     /// The code of `subject`, and the pool of a task or schedule, in this node's state.

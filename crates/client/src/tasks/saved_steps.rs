@@ -104,7 +104,9 @@ async fn list(
         return Ok(job.list_steps());
     }
     let project = attempt.project()?;
+    // Only the steps of earlier attempts are needed, which even a stale read has.
     let request = latest::ListStepsRequest::default()
+        .with_stale(true)
         .with_project(project.id())
         .with_task(attempt.task_id())
         .with_previous(cursor)

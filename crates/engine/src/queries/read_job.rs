@@ -128,6 +128,8 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
     let limits = if settings.program.on_workers { Default::default() } else { limits };
     let shared = shared_slot(view, &row)?;
     let planned_stops = row.suspensions().attempt + task::planned_stops(row.recent_attempts());
+    // A task that resumes after a wait has lost no attempt.
+    let is_first = row.recent_attempts().len() == 1;
     let TaskRow { project, code_name: code, revision, timeout, schedule, .. } = row;
     Ok(Some(Job {
         project,
@@ -145,7 +147,7 @@ pub fn job(view: &dyn KvRead, id: TaskId) -> Result<Option<Job>, Fault> {
             && lookup::group(view)?.cluster_version >= ClusterVersion::V6.0,
         planned_stops,
         shared,
-        may_defer_start: row.start_by.or(row.flow.expires_at).is_none() && row.attempts.len() == 1,
+        may_defer_start: row.start_by.or(row.flow.expires_at).is_none() && is_first,
         limits,
         login: None,
         schedule,

@@ -167,13 +167,15 @@ fn many_sleeps_use_up_no_attempts_and_keep_the_times_and_the_log() {
     let task = view(&world, "t1");
     let suspended = task.attempts.iter().filter(|it| it.suspended && !it.lost).count();
     assert_eq!((suspended, task.delay), (SUSPENDED_ATTEMPTS_KEPT, Millis::ZERO));
-    assert_eq!(read_work::job(world.engine.kv(), task.id).unwrap().unwrap().planned_stops, 30);
+    let job = |world: &World| read_work::job(world.engine.kv(), task.id).unwrap().unwrap();
+    assert_eq!((job(&world).planned_stops, job(&world).may_defer_start), (30, true));
     assert_eq!(world.say("step t1.11 late a"), "rejected AttemptEnded");
     assert_eq!(world.say("explain t1"), "run 3000, wait 27000");
     assert_eq!(world.say("log t1"), "x".repeat(30));
     assert_eq!(world.say("log t1 from 29"), "x from 29 of attempt 30");
     for attempt in 31..=35 {
         assert_eq!(view(&world, "t1").state, TaskState::Assigned);
+        assert_eq!(job(&world).may_defer_start, attempt == 31);
         let report = format!("report t1.{attempt}@a/1");
         say_all(&mut world, &format!("{report} running | {report} lost | place t1@a/1"));
     }

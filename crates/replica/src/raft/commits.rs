@@ -2,14 +2,15 @@
 //!
 //! The others learn of it with the next entry or heartbeat, which saves a message and a wake-up.
 //! Not here: sending (`session.rs`).
-//! Invariant: a commit is withheld from a follower only if its entries just consume messages, have
-//! no effects, came through other nodes, and no read of that follower needs them.
+//! Invariant: a commit is withheld from a follower only if its entries just consume messages or
+//! save steps, have no effects, came through other nodes, and no read of that follower needs them.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use bessemer_engine::{PartResult, PartTold, Told};
-use bessemer_model::{LaneSeq, LogIndex, NodeId, Outcome};
+use bessemer_model::work::step::StepKind;
+use bessemer_model::{LaneSeq, LogIndex, NodeId, Outcome, WorkOutcome};
 
 use crate::event::{Event, lock};
 
@@ -59,7 +60,8 @@ impl Commits {
                 follower.in_flight.take_if(|newest| *newest == batch);
             }
         }
-        if !told.is_some_and(|told| told.effects.is_empty() && told.parts.iter().all(consumes)) {
+        if !told.is_some_and(|told| told.effects.is_empty() && told.parts.iter().all(may_withhold))
+        {
             state.needed_by_all = index;
             drop(state);
             self.changed.notify();
@@ -85,15 +87,16 @@ impl Commits {
 }
 
 /// Other changes, such as to tokens or settings, have no effect but are read from the local state.
-fn consumes(part: &PartTold) -> bool {
+fn may_withhold(part: &PartTold) -> bool {
     let PartResult::Fresh(results) = &part.result else { return false };
-    results.iter().all(|result| {
-        matches!(
+    results.iter().all(|result| match result {
+        Ok(Outcome::Work(WorkOutcome::Step { step, .. })) => step.kind == StepKind::Step,
+        _ => matches!(
             result,
             Ok(Outcome::Reserved { .. }
                 | Outcome::Deleted { .. }
                 | Outcome::Touched { .. }
                 | Outcome::Extended)
-        )
+        ),
     })
 }
