@@ -95,6 +95,29 @@ class Results(RunnerCases, ProjectTest):
         self.output("code", "resume", "echo")
         self.assertEqual(get(f"{location}?wait_ms=100000").body, b"a")
 
+    def test_one_request_waits_for_a_result_and_describes_its_task(self) -> None:
+        self.deploy("echo", ECHO)
+        self.deploy("silent", "true")
+        self.output("code", "pause", "echo")
+        trace = {"traceparent": f"00-{'a' * 32}-{'b' * 16}-00", "tracestate": "a=b,c=d"}
+        tasks = [{"code": "echo", "payload": "7", **trace}, {"code": "silent"}]
+        ids = self.ok(self.call("POST", f"{self.v1}/tasks", {"tasks": tasks}))["ids"]
+        echo, silent = (f"/tasks/{id}/result" for id in ids)
+        self.assertEqual(self.request("GET", echo).status, 404)
+        self.assertEqual(self.request("GET", f"{echo}?wait_ms=30001").status, 400)
+        pending = self.request("GET", f"{echo}?wait_ms=1")
+        state = pending.headers["Bessemer-Task-State"]
+        self.assertEqual((pending.status, pending.body, state), (202, b"", "waiting"))
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            waiting = pool.submit(self.request, "GET", f"{echo}?wait_ms=30000&stale=true")
+            self.output("code", "resume", "echo")
+        reply, names = waiting.result(), ("State", "Code", "Group", "Tracestate")
+        described = [reply.headers.get(f"Bessemer-Task-{name}") for name in names]
+        self.assertEqual((reply.status, reply.body), (200, b"7"))
+        self.assertEqual(described, ["complete", "echo", None, "a%3Db%2Cc%3Dd"])
+        missing = self.request("GET", f"{silent}?wait_ms=30000")
+        self.assertEqual((missing.status, missing.json()["code"]), (404, "ResultMissing"))
+
     def test_a_key_repeats_the_result(self) -> None:
         self.deploy("id", 'cp "$HEADERS_FILE" "$RESULT_FILE"')
         first, again = (self.post("/codes/id/invoke", Idempotency_Key="k", X_N=n) for n in "12")

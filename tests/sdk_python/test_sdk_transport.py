@@ -1,5 +1,6 @@
 """The Python SDK behind proxies, in outages, inside a task, and with green threads."""
 
+import asyncio
 import datetime
 import decimal
 import email.utils
@@ -23,7 +24,9 @@ V1 = "/v1/projects/p"
 CREATED = Reply(201, body=b'{"ids": ["1"]}')
 COMPLETE = Reply(body=b'{"id": "1", "code": "page", "state": "complete", "result_bytes": 1}')
 NO_LEADER = Reply(503, body=b'{"code": "NoLeader", "detail": "none"}')
+NO_RESULT = Reply(404, body=b'{"code": "ResultMissing", "detail": "none"}')
 HTML = {"Content-Type": "text/html"}
+JSON = {"Content-Type": "application/json"}
 IN_TASK = {"TASK_ID": "9", "TASK_ATTEMPT": "1", "PAYLOAD_FILE": os.devnull}
 
 
@@ -52,7 +55,7 @@ def test_requests_name_the_sdk(node):
 
 @pytest.mark.parametrize("status", [200, 202, 302, 403, 502])
 def test_a_page_raises_an_error_of_the_sdk(node, one_round, status):
-    for path in "tasks", "codes/notify/invoke", "tasks/1":
+    for path in "tasks", "codes/notify/invoke", "tasks/1/result":
         node.script(f"{V1}/{path}", Reply(status, HTML, b"<html>caf\xe9"))
     is_refusal = status in (302, 403)
     for action, error in [
@@ -67,12 +70,33 @@ def test_a_page_raises_an_error_of_the_sdk(node, one_round, status):
 def test_a_result_waits_through_an_outage_and_may_be_html(node, one_round, caplog):
     node.script(f"{V1}/tasks/1", NO_LEADER, 502, COMPLETE)
     own = Reply(200, {**HTML, "Content-Security-Policy": "sandbox"}, b"<p>own")
-    node.script(f"{V1}/tasks/1/result", Reply(200, HTML, b"<p>maintenance"), own)
+    node.script(f"{V1}/tasks/1/result", NO_RESULT, Reply(200, HTML, b"<p>maintenance"), own)
     with mock.patch("bessemer._outage.REPORT_AFTER_SECONDS", 0):
         assert bessemer.TaskHandle("1").result() == "<p>own"
     start, end = caplog.messages[:2]
     assert "has been unavailable" in start
     assert "is available again" in end
+
+
+def test_the_result_of_a_short_job_takes_one_request(node):
+    fields = {"State": "complete", "Code": "other", "Tracestate": "bessemer-codec%3Dtyped"}
+    headers = JSON | {f"Bessemer-Task-{name}": value for name, value in fields.items()}
+    packed = b'{"$bessemer": "typed", "value": "1.5", "types": [[[], "decimal"]]}'
+    node.script(f"{V1}/tasks/1/result", Reply(200, headers, packed))
+    assert notify.submit(7).result() == decimal.Decimal("1.5")
+    assert asyncio.run(bessemer.TaskHandle("1").aresult()) == decimal.Decimal("1.5")
+    paths = [request.path for request in node.requests(f"{V1}/tasks/1/result")]
+    assert paths == [f"{V1}/tasks/1/result?stale=true&wait_ms=1000"] * 2
+    assert not node.requests(f"{V1}/tasks/1")
+
+
+@pytest.mark.parametrize("state", [None, "error", "running"])
+def test_only_a_result_that_is_marked_as_complete_counts(node, state):
+    """A node of 0.5.0 sends no state, also with the result of a task that has failed."""
+    headers = JSON | ({"Bessemer-Task-State": state} if state else {})
+    node.script(f"{V1}/tasks/1/result", Reply(200, headers, b"1"), Reply(200, JSON, b"2"))
+    node.script(f"{V1}/tasks/1", COMPLETE)
+    assert bessemer.TaskHandle("1").result() == 2
 
 
 def test_a_name_leads_past_an_address_that_serves_nothing(node):

@@ -190,5 +190,6 @@ fn header(reply: &Reply, name: &str) -> String {
 
 fn result_of(reply: Reply) -> TaskResult {
     let status = header(&reply, "bessemer-result-status").parse().unwrap_or(0);
-    TaskResult { content_type: header(&reply, "content-type"), status, body: reply.into_body() }
+    let content_type = header(&reply, "content-type");
+    TaskResult { content_type, status, body: reply.into_body(), source: None }
 }

@@ -11,6 +11,7 @@ use bessemer_model::work::response::allowed_header;
 use bessemer_model::work::{End, TaskResult, TaskState};
 use bessemer_service::Invocation;
 use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::ResultSource;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, X_CONTENT_TYPE_OPTIONS,
 };
@@ -25,6 +26,10 @@ use crate::reply::Reply;
 use crate::respond::Refusal;
 
 const TASK_ID: HeaderName = HeaderName::from_static("bessemer-task-id");
+const TASK_STATE: HeaderName = HeaderName::from_static("bessemer-task-state");
+const TASK_CODE: HeaderName = HeaderName::from_static("bessemer-task-code");
+const TASK_GROUP: HeaderName = HeaderName::from_static("bessemer-task-group");
+const TASK_TRACESTATE: HeaderName = HeaderName::from_static("bessemer-task-tracestate");
 const INVOCATION_ID: HeaderName = HeaderName::from_static("bessemer-invocation-id");
 const RESULT_STATUS: HeaderName = HeaderName::from_static("bessemer-result-status");
 
@@ -58,7 +63,7 @@ fn confine(mut response: Response) -> Response {
 }
 
 /// 200 with the result as its body. The worker's status is only reported, in a header.
-pub(crate) fn result(result: TaskResult) -> Response {
+fn result(result: TaskResult) -> Response {
     // A remote runner is not trusted to have checked it.
     let kind = HeaderValue::from_str(content_type(&result));
     let mut response = Response::new(Body::from(result.body));
@@ -68,6 +73,23 @@ pub(crate) fn result(result: TaskResult) -> Response {
         headers.insert(RESULT_STATUS, result.status.into());
     }
     confine(response)
+}
+
+/// As `result`, or 202 without one, with headers that describe its task.
+pub(crate) fn of_task(source: &ResultSource, found: Option<TaskResult>) -> Response {
+    let status = if found.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let mut response = result(found.unwrap_or_default());
+    *response.status_mut() = status;
+    let fields = [
+        (TASK_STATE, Some(source.state().word())),
+        (TASK_CODE, Some(source.code.as_str())),
+        (TASK_GROUP, source.group.as_deref()),
+        (TASK_TRACESTATE, source.tracestate.as_deref()),
+    ];
+    let value = |text| HeaderValue::try_from(escaped(text).to_string()).expect("it is ASCII");
+    let headers = fields.into_iter().filter_map(|(name, text)| Some((name, value(text?))));
+    response.headers_mut().extend(headers);
+    response
 }
 
 /// 200 with the result, 502 if the task ended otherwise, or 202 with where to continue.

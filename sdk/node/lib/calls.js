@@ -2,7 +2,7 @@
 
 const { sendInBatches } = require("./batches.js");
 const { CLIENT, send, substitutes } = require("./client.js");
-const { TaskHandle, invoke, taskSubmission } = require("./handles.js");
+const { invoke, submittedHandle, taskSubmission } = require("./handles.js");
 const { aroundSubmits, registry } = require("./hooks.js");
 const { decodeArguments } = require("./json.js");
 const { COST, costFields } = require("./limits.js");
@@ -175,7 +175,7 @@ class Call {
 /** @param {api.Call} call */
 const submitOne = async (call) => (await submitTasks([call], call.options))[0];
 
-/** @type {(calls: api.Call[], options: api.RequestOptions) => Promise<TaskHandle[]>} */
+/** @type {(calls: api.Call[], options: api.RequestOptions) => Promise<api.TaskHandle[]>} */
 async function submitTasks(calls, { client, idempotencyKey }) {
   if (calls.some((call) => call.options.member)) {
     throw new TypeError("Option member applies only in a group. Use unique or idempotencyKey.");
@@ -187,9 +187,7 @@ async function submitTasks(calls, { client, idempotencyKey }) {
     idempotencyKey,
   );
   return responses.flatMap(({ ids, existed }) =>
-    ids.map((id, index) =>
-      Object.assign(new TaskHandle(id, { client }), { existed: existed?.[index] ?? false }),
-    ),
+    ids.map((id, index) => submittedHandle(id, client, existed?.[index] ?? false)),
   );
 }
 

@@ -1,12 +1,13 @@
 // Submitted tasks and groups: their status and results.
 
 const { fitsAtSubmit } = require("./arguments.js");
-const { CLIENT, Client, pause, send } = require("./client.js");
+const { CLIENT, Client, pause, send, substitutes } = require("./client.js");
 const { unpack } = require("./codec.js");
 const { findDefinition } = require("./definitions.js");
 const {
   BessemerError,
   GroupFailed,
+  Rejected,
   ResultTimeout,
   TaskFailed,
   Unavailable,
@@ -25,6 +26,8 @@ const POLL_MS_MAX = 20_000;
 /** For the last response, so that a timeout of 0 still gets a result that is ready. */
 const GRACE_MS = 2000;
 const REPEAT_MS = 200;
+/** A node that has lost its leader would not see the end of the task. */
+const FIRST_POLL_MS = 1000;
 const ERRORS_READ_MAX = 100;
 /** The id that an outbox gives a task before the cluster has it. */
 const EARLY_ID = /^ea[0-9a-f]{22}$/;
@@ -65,10 +68,10 @@ class Wait {
    * @param {(waitMs: number) => Request<T>} request
    * @param {(value: T) => boolean} [isDone]
    */
-  async read(request, isDone) {
+  async read(request, isDone, pollMsMax = POLL_MS_MAX) {
     const { client, signal } = this;
     for (;;) {
-      const waitMs = isDone ? this.pollMs() : 0;
+      const waitMs = isDone ? Math.min(pollMsMax, this.pollMs()) : 0;
       let outage;
       try {
         const value = await send(client, request(waitMs), this.sendOptions(waitMs));
@@ -127,16 +130,52 @@ async function readErrors({ client, signal }, results) {
   }
 }
 
-/** @param {Wait} wait @param {string} first */
-async function taskResult(wait, first) {
+/** @type {(body: Uint8Array, group?: string, tracestate?: string) => any} */
+function decodeResult(body, group, tracestate) {
+  const value = decode(body);
+  return group || isMarked(tracestate) ? unpack(value) : value;
+}
+
+/**
+ * The response with the result, if the task completes soon. A node of 0.5.0 neither waits nor
+ * describes the task.
+ * @param {Wait} wait @param {string} id @param {true} [stale]
+ */
+async function quickResult(wait, id, stale) {
+  if (substitutes.length > 0) return undefined;
+  try {
+    const response = await wait.read(
+      (wait_ms) => operations.getTaskResult(id, { stale, wait_ms }),
+      () => true,
+      FIRST_POLL_MS,
+    );
+    return response.headers["bessemer-task-state"] === "complete" ? response : undefined;
+  } catch (error) {
+    if (!(error instanceof Rejected && error.status === 404)) throw error;
+    return undefined;
+  }
+}
+
+/**
+ * @param {Wait} wait @param {string} first
+ * @param {true} [stale] Lets a node report a success without a round trip to the leader.
+ */
+async function taskResult(wait, first, stale) {
+  const quick = await quickResult(wait, first, stale);
+  if (quick) {
+    /** @param {string} name */
+    const field = (name) => decodeURIComponent(`${quick.headers[`bessemer-task-${name}`] ?? ""}`);
+    if (quick.body.length === 0) return null;
+    return decodeResult(quick.body, field("group"), field("tracestate"));
+  }
   const task = await latestTry(first, (id) =>
     wait.read((wait_ms) => operations.getTask(id, { wait_ms }), hasEnded),
   );
   if (task.state !== "complete")
     throw withError(new TaskFailed(task.id, `${task.state}`, task.message, task.code), task);
   if (!task.result_bytes) return null;
-  const value = decode((await wait.read(() => operations.getTaskResult(task.id))).body);
-  return task.group || isMarked(task.tracestate) ? unpack(value) : value;
+  const { body } = await wait.read(() => operations.getTaskResult(task.id));
+  return decodeResult(body, task.group, task.tracestate);
 }
 
 /** Submits and waits in one request. @param {api.Call} call @param {api.WaitOptions} [options] */
@@ -165,7 +204,7 @@ async function invoke({ task, options: { client, idempotencyKey } }, options) {
   throw failure;
 }
 
-/** @param {Wait} wait @param {api.schemas.TaskGroupMember} member */
+/** @param {Wait} wait @param {api.schemas.TaskGroupMember | api.schemas.StepChild} member */
 async function memberResult(wait, { task, state, message, ...member }) {
   if (state !== "complete") return new TaskFailed(task, `${state}`, message);
   if (!member.result_dropped)
@@ -230,6 +269,20 @@ function editedPayload({ code, tracestate }, args) {
   return payload;
 }
 
+/**
+ * The handles whose submit has created the task, until their first wait for the result. Success is
+ * final, so only a deletion since that submit could make a node's own state wrong.
+ * @type {WeakSet<TaskHandle>}
+ */
+const newHandles = new WeakSet();
+
+/** @type {(id: string, client: api.Client | undefined, existed: boolean) => TaskHandle} */
+function submittedHandle(id, client, existed) {
+  const handle = Object.assign(new TaskHandle(id, { client }), { existed });
+  if (!existed) newHandles.add(handle);
+  return handle;
+}
+
 class TaskHandle {
   #client;
   existed = false;
@@ -259,7 +312,8 @@ class TaskHandle {
 
   /** @param {api.WaitOptions} [options] */
   async result(options) {
-    return taskResult(new Wait(`task ${this.id}`, this.#client, options), this.id);
+    const wait = new Wait(`task ${this.id}`, this.#client, options);
+    return taskResult(wait, this.id, newHandles.delete(this) || undefined);
   }
 
   /** @param {api.StreamOptions} options */
@@ -315,6 +369,7 @@ class TaskHandle {
   }
 
   async delete() {
+    newHandles.delete(this);
     try {
       await send(this.#client, operations.deleteTask(this.id));
       return true;
@@ -432,8 +487,10 @@ module.exports = {
   TaskHandle,
   Wait,
   invoke,
+  memberResult,
   memberResults,
   readMembers,
   submission,
+  submittedHandle,
   taskSubmission,
 };

@@ -14,6 +14,7 @@ import { configure, current, group, Queue, Retry, remote, TaskHandle } from "bes
 const { Outage } = createRequire(import.meta.url)("../lib/outage.js");
 
 const HTML = { "content-type": "text/html" };
+const JSON_TYPE = { "content-type": "application/json" };
 const CREATED = [201, {}, '{"ids":["1"]}'];
 const PAGE = [200, HTML, Buffer.from("<html>café", "latin1")];
 const IN_TASK = { TASK_ID: "9", TASK_ATTEMPT: "1" };
@@ -23,7 +24,7 @@ async function start(t, ...script) {
   const requests = [];
   const server = createServer(async (request, response) => {
     const text = Buffer.concat(await request.toArray()).toString();
-    requests.push({ headers: request.headers, body: text && JSON.parse(text) });
+    requests.push({ url: request.url, headers: request.headers, body: text && JSON.parse(text) });
     const [status, headers, body] = script.length > 1 ? script.shift() : script[0];
     response.writeHead(status, headers).end(body);
   });
@@ -57,6 +58,8 @@ test("a result waits through an outage, and may be HTML", async (t) => {
   const { warn } = await start(
     t,
     [503, {}, '{"code":"NoLeader"}'],
+    // A node of 0.5.0 sends no state, also with the result of a task that has failed.
+    [200, JSON_TYPE, "1"],
     [200, {}, '{"id":"1","state":"complete","ended_at_ms":1,"result_bytes":1}'],
     PAGE,
     [200, { ...HTML, "content-security-policy": "sandbox" }, "<p>own"],
@@ -68,6 +71,21 @@ test("a result waits through an outage, and may be HTML", async (t) => {
   assert.equal(await new TaskHandle("1").result(), "<p>own");
   assert.match(warn.calls[0].arguments[0], /has been unavailable/);
   assert.match(warn.calls[1].arguments[0], /is available again/);
+});
+
+test("the result of a short job takes one request, which is stale only once", async (t) => {
+  const task = {
+    "bessemer-task-state": "complete",
+    "bessemer-task-tracestate": "bessemer-codec%3Dtyped",
+  };
+  const packed = '{"$bessemer":"typed","value":7,"types":[]}';
+  const { requests } = await start(t, CREATED, [200, { ...JSON_TYPE, ...task }, packed]);
+  const handle = await remote("a").submit();
+  assert.deepEqual([await handle.result(), await handle.result()], [7, 7]);
+  assert.deepEqual(
+    requests.map(({ url }) => url.replace("/v1/projects/p", "")),
+    ["/tasks", "/tasks/1/result?stale=true&wait_ms=1000", "/tasks/1/result?wait_ms=1000"],
+  );
 });
 
 test("a name leads past an address that serves nothing", async (t) => {

@@ -3,21 +3,25 @@
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_client_core::milliseconds;
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::project::{PAUSE, refused};
 use super::{Project, StreamUrl, TaskStream, lock, payload};
-use crate::Error;
 use crate::latest::{self, TaskState};
+use crate::{Error, Outcome};
 
 /// How long a node holds one request for a task's end, or for its next event.
 pub(super) const POLL: Duration = Duration::from_secs(20);
 /// The timeout of such a request, which includes the time for a failover.
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The wait of the request that has the result of a short task in its response.
+const FIRST_POLL: Duration = Duration::from_secs(1);
 
 /// A task that returns `R`, together with its retries. Dropping it does not affect the task.
 pub struct TaskHandle<R> {
@@ -26,13 +30,15 @@ pub struct TaskHandle<R> {
     existed: bool,
     /// The id of the latest try that this handle has seen. Older tries leave the history first.
     latest: Mutex<String>,
+    /// Its submit has created the task, and it has not waited for the result yet.
+    is_new: AtomicBool,
     result: PhantomData<fn() -> R>,
 }
 
 impl<R> TaskHandle<R> {
     pub(super) fn new(project: &Project, id: String, existed: bool) -> TaskHandle<R> {
-        let latest = Mutex::new(id.clone());
-        TaskHandle { project: project.clone(), id, existed, latest, result: PhantomData }
+        let (latest, is_new) = (Mutex::new(id.clone()), AtomicBool::new(!existed));
+        TaskHandle { project: project.clone(), id, existed, latest, is_new, result: PhantomData }
     }
 
     /// Returns the id of the first try. [`Task::handle`](super::Task::handle) accepts it.
@@ -53,6 +59,9 @@ impl<R> TaskHandle<R> {
     where
         R: DeserializeOwned,
     {
+        if let Some((source, body)) = self.quick_result().await? {
+            return decode(&self.latest(), &source, &body);
+        }
         let mut missing = String::new();
         loop {
             let request = self.get_latest().with_wait_ms(milliseconds(POLL));
@@ -163,30 +172,59 @@ impl<R> TaskHandle<R> {
         true
     }
 
+    fn get_result(&self, id: &str) -> latest::GetTaskResultRequest {
+        latest::GetTaskResultRequest::default().with_project(self.project.id()).with_task(id)
+    }
+
+    /// The result in one request, if the latest try completes soon. A node of 0.5.0 neither waits
+    /// nor names the source.
+    async fn quick_result(&self) -> Result<Option<(latest::ResultSource, Bytes)>, Error> {
+        // Success is final, so only a deletion since the submit could make a node's own state wrong.
+        let request = self.get_result(&self.latest()).with_wait_ms(milliseconds(FIRST_POLL));
+        let request = request.with_stale(self.is_new.swap(false, Ordering::Relaxed));
+        match self.project.call_through_outages(request, POLL_TIMEOUT).await {
+            Ok(result) => {
+                let source = result.source.filter(|source| source.state() == TaskState::Complete);
+                Ok(source.map(|source| (source, result.body)))
+            }
+            Err(error) if error.outcome == Outcome::Refused => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn read_result(&self, task: latest::Task) -> Result<R, ResultError>
     where
         R: DeserializeOwned,
     {
-        let mut value = serde_json::Value::Null;
+        let mut body = Bytes::new();
         if task.result_bytes() > 0 {
-            let request = latest::GetTaskResultRequest::default().with_project(self.project.id());
-            let request = request.with_task(&task.id);
-            let result = self.project.call_through_outages(request, POLL_TIMEOUT).await?;
-            value = payload::parse(&result.body);
+            let request = self.get_result(&task.id);
+            body = self.project.call_through_outages(request, POLL_TIMEOUT).await?.body;
         }
-        let may_be_packed = task.group.is_some() || payload::is_marked(task.tracestate());
-        let value = if may_be_packed { payload::unpack(&value) } else { &value };
-        payload::deserialize(value).map_err(|why| {
-            let (id, name) = (&task.id, &task.code);
-            ResultError::Mismatch(format!("Task {id} of {name} has an unexpected result: {why}"))
-        })
+        let mut source = latest::ResultSource::default().with_code(task.code);
+        (source.group, source.tracestate) = (task.group, task.tracestate);
+        decode(&task.id, &source, &body)
     }
+}
+
+fn decode<R: DeserializeOwned>(
+    id: &str,
+    source: &latest::ResultSource,
+    body: &[u8],
+) -> Result<R, ResultError> {
+    let value = if body.is_empty() { serde_json::Value::Null } else { payload::parse(body) };
+    let may_be_packed = source.group.is_some() || payload::is_marked(source.tracestate());
+    let value = if may_be_packed { payload::unpack(&value) } else { &value };
+    payload::deserialize(value).map_err(|why| {
+        let name = &source.code;
+        ResultError::Mismatch(format!("Task {id} of {name} has an unexpected result: {why}"))
+    })
 }
 
 impl<R> Clone for TaskHandle<R> {
     fn clone(&self) -> TaskHandle<R> {
-        let latest = Mutex::new(self.latest());
-        TaskHandle { project: self.project.clone(), id: self.id.clone(), latest, ..*self }
+        let (latest, is_new) = (Mutex::new(self.latest()), AtomicBool::new(false));
+        TaskHandle { project: self.project.clone(), id: self.id.clone(), latest, is_new, ..*self }
     }
 }
 

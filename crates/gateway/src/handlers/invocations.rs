@@ -48,17 +48,30 @@ pub(crate) async fn resume(
     Ok(cx.service.await_invocation(Some(&cx.caller), pending).await?)
 }
 
-pub(crate) async fn result(cx: &Context, task: &str) -> Result<TaskResult, Refusal> {
-    let found = cx
-        .service
-        .task_result(&cx.caller, &cx.project, cx.task_id(task).await?, cx.freshness)
-        .await?;
-    found.ok_or(Refusal::NoResult)
+/// The result is `None` only if a wait was over before the task had ended.
+pub(crate) async fn result(
+    cx: &Context,
+    request: &GetTaskResultRequest,
+) -> Result<(v1::ResultSource, Option<TaskResult>), Refusal> {
+    let (id, wait) = (cx.task_id(&request.task).await?, Millis(request.wait_ms));
+    let (task, result) =
+        cx.service.task_result(&cx.caller, &cx.project, id, wait, cx.freshness).await?;
+    if result.is_none() && (wait == Millis::ZERO || task.ended_at.is_some()) {
+        return Err(Refusal::NoResult);
+    }
+    let source = v1::ResultSource {
+        state: shown_state(task.state).into(),
+        code: task.code_name.to_string(),
+        group: task.group.map(|link| link.name.into()),
+        tracestate: task.trace.as_ref().and_then(|trace| trace.tracestate()).map(str::to_owned),
+    };
+    Ok((source, result))
 }
 
 fn shown_result(result: TaskResult) -> v1::TaskResult {
     let content_type = content_type(&result).to_owned();
-    v1::TaskResult { body: result.body.into(), content_type, status: result.status.into() }
+    let status = result.status.into();
+    v1::TaskResult { body: result.body.into(), content_type, status, source: None }
 }
 
 fn shown(invocation: Invocation) -> v1::Invocation {
@@ -87,6 +100,7 @@ impl Handler for GetInvocationRequest {
 
 impl Handler for GetTaskResultRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        result(cx, &self.task).await.map(shown_result)
+        let (source, result) = result(cx, &self).await?;
+        Ok(v1::TaskResult { source: Some(source), ..result.map(shown_result).unwrap_or_default() })
     }
 }

@@ -24,8 +24,9 @@ pub(super) async fn invocation(mut call: Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) async fn result(mut call: Call) -> Result<Reply, Refusal> {
-    let GetTaskResultRequest { task, stale, .. } = request(&call, b"")?;
-    call.context.set_stale(stale);
-    let result = invocations::result(&call, &task).await?;
-    Ok(Reply::from_response(results::result(result)).stale(stale))
+    drop(std::mem::take(&mut call.body));
+    let request: GetTaskResultRequest = request(&call, b"")?;
+    call.context.set_stale(request.stale);
+    let (source, result) = invocations::result(&call, &request).await?;
+    Ok(Reply::from_response(results::of_task(&source, result)).stale(request.stale))
 }

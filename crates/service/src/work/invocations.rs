@@ -60,17 +60,20 @@ fn invocation_id(key: &[u8; 32], code: &CodeName, task: TaskId) -> String {
 }
 
 impl Service {
-    /// `None` if the task has not ended, or wrote no result.
+    /// The task and its result, after waiting as `task_after` does. The result is `None` if the task
+    /// has not ended, or wrote none.
     pub async fn task_result(
         &self,
         caller: &Caller,
         project: &ProjectId,
         id: TaskId,
+        wait: Millis,
         freshness: Freshness,
-    ) -> Result<Option<TaskResult>, ServiceError> {
-        let (task, result) =
-            self.look_at_task(caller, project, id, freshness, read_routing::result).await?;
-        Ok(result.filter(|_| !task.has_error))
+    ) -> Result<(read_work::TaskView, Option<TaskResult>), ServiceError> {
+        let read = read_routing::result;
+        let (task, result) = self.read_after(caller, project, id, wait, freshness, read).await?;
+        let result = result.filter(|_| !task.has_error);
+        Ok((task, result))
     }
 
     /// The exception of a task that the caller has read, as `TaskResult::ERROR_CONTENT_TYPE`.

@@ -248,28 +248,49 @@ impl Service {
         wait: Millis,
         freshness: Freshness,
     ) -> Result<(TaskView, Vec<u8>), ServiceError> {
+        let found = self.read_after(caller, project, id, wait, freshness, shown_payload).await?;
+        Ok((found.0, found.1.unwrap_or_default()))
+    }
+
+    /// `task_after`, with what `read` finds of the task. That is read once, when the wait is over.
+    pub(super) async fn read_after<T>(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        id: TaskId,
+        wait: Millis,
+        freshness: Freshness,
+        read: fn(&dyn KvRead, TaskId) -> Result<T, Fault>,
+    ) -> Result<(TaskView, T), ServiceError> {
         if wait > WAIT_MAX {
             return Err(ServiceError::WaitOutOfRange { max: Duration::from_millis(WAIT_MAX.0) });
         }
         let until = self.runtime.elapsed() + Duration::from_millis(wait.0);
-        let found = self.task(caller, project, id, freshness).await?;
-        if wait == Millis::ZERO || has_ended(&found.0) {
+        caller.may_read_some(project, freshness)?;
+        self.catch_up_for(project, freshness).await?;
+        let look = |is_last: bool| {
+            self.look(project, |rows| -> Result<_, ServiceError> {
+                let task = self.readable_task(rows, caller, project, id, freshness)?;
+                match is_last || has_ended(&task) {
+                    true => Ok(Some((task, read(rows, id)?))),
+                    false => Ok(None),
+                }
+            })
+        };
+        let watch = self.watched.watch(id);
+        if let Some(found) = look(wait == Millis::ZERO)? {
             return Ok(found);
         }
         let _seat = self.waiters.sit(project, self.waiters_max(project).await?)?;
-        let watch = self.watched.watch(id);
-        loop {
-            if self.shutting_down() {
-                return Err(ServiceError::NotDone(NotDone::ShuttingDown));
-            }
-            let task = self.look(project, |rows| read_work::task(rows, project, id))?;
+        let left = || until.saturating_sub(self.runtime.elapsed());
+        while !self.shutting_down() {
+            self.news(&watch, left()).await;
             self.check_still_current(caller)?;
-            let left = until.saturating_sub(self.runtime.elapsed());
-            if left.is_zero() || task.is_none_or(|task| has_ended(&task)) {
-                return self.task(caller, project, id, Freshness::Stale).await;
+            if let Some(found) = look(left().is_zero())? {
+                return Ok(found);
             }
-            self.news(&watch, left).await;
         }
+        Err(ServiceError::NotDone(NotDone::ShuttingDown))
     }
 
     pub(super) async fn find_task(

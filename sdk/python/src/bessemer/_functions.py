@@ -220,7 +220,7 @@ class Function(KeyControls, Generic[P, R, V]):
     def invoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
         """Creates a task, and waits for its result.
 
-        This takes one request, where a submit followed by `TaskHandle.result` takes three. To bound
+        This takes one request, where a submit followed by `TaskHandle.result` takes two. To bound
         the wait, use `Call.invoke`.
 
         Raises:
@@ -231,7 +231,7 @@ class Function(KeyControls, Generic[P, R, V]):
     async def ainvoke(self, /, *args: P.args, **kwargs: P.kwargs) -> V:
         """Creates a task, and waits for its result.
 
-        This takes one request, where a submit followed by `TaskHandle.result` takes three. To bound
+        This takes one request, where a submit followed by `TaskHandle.result` takes two. To bound
         the wait, use `Call.invoke`.
 
         Raises:
@@ -305,7 +305,7 @@ class Function(KeyControls, Generic[P, R, V]):
         plain = {"args": args, "kwargs": kwargs} if kwargs else {"args": args}
         # An SDK without the codec refuses `args` that are not a list, instead of misreading them.
         payload = encode({"args": packed} if packed["types"] else plain)
-        if (size := len(payload.encode())) > PAYLOAD_BYTES_MAX:
+        if (size := len(payload if payload.isascii() else payload.encode())) > PAYLOAD_BYTES_MAX:
             raise ValueError(
                 f"{self.name}(): the arguments have {size:,} bytes of JSON, and the limit is "
                 f"{PAYLOAD_BYTES_MAX:,}. Store large data elsewhere, and pass its key."

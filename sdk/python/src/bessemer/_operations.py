@@ -40,12 +40,14 @@ def get_task_result(
     task: str,
     *,
     stale: bool | None = None,
+    wait_ms: int | None = None,
 ) -> Request[bytes]:
     return Request(
         "GET",
         f"/tasks/{segment(task)}/result",
         query={
             "stale": stale,
+            "wait_ms": wait_ms,
         },
         raw=True,
     )

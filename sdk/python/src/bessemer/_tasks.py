@@ -30,7 +30,6 @@ T = TypeVar("T")
 V = TypeVar("V", covariant=True)
 
 INVOKE_OPTIONS = {"priority", "timeout_ms", "pool", "label", "key", "traceparent", "tracestate"}
-LOCAL_POLL_MS = 1000
 ERRORS_READ_MAX, ERRORS_SECONDS_MAX = 100, 5
 
 
@@ -42,6 +41,11 @@ def decode_result(body: bytes, may_be_typed: bool, code: str) -> Any:
     value = unpack(value) if may_be_typed else value
     function = defined(code)
     return function._handler.load_result(value) if function else value
+
+
+def decode_task_result(body: bytes, task: schemas.Task | dict[str, str]) -> Any:
+    may_be_typed = "group" in task or metadata.is_marked(task.get("tracestate"))
+    return decode_result(body, may_be_typed, task["code"])
 
 
 def failure_of_task(id: str, code: str, state: str, message: str) -> TaskFailed:
@@ -397,21 +401,16 @@ class TaskHandle(Generic[V]):
         return handle
 
     async def _result(self, wait: Wait) -> V:
-        # Success is final, so a node can report it without a round trip to the leader.
-        try:
-            wait_ms = min(LOCAL_POLL_MS, wait.poll_ms())
-            task = await wait.read(operations.get_task(self._latest, wait_ms=wait_ms, stale=True))
-            if task["state"] == "complete":
-                return await self._value(wait, task, stale=True)
-        except Rejected as error:
-            if error.status != 404:
-                raise
+        if found := await wait.quick_result(self._latest):
+            return cast("V", decode_task_result(*found))
         while True:
             task = await self._at_latest(
                 lambda id: wait.read(operations.get_task(id, wait_ms=wait.poll_ms()))
             )
             if task["state"] == "complete":
-                return await self._value(wait, task, stale=False)
+                request = operations.get_task_result(task["id"])
+                body = await wait.read(request) if task.get("result_bytes") else b""
+                return cast("V", decode_task_result(body, task))
             subject = f"Task {task['id']} of {task['code']}"
             if retry := next_try(task):
                 self._latest = retry
@@ -421,12 +420,6 @@ class TaskHandle(Generic[V]):
             else:
                 kind = f"retries {task['original']} and is" if "original" in task else "is"
                 await wait.pause(f"{subject} {kind} {task['state']}; see `bessemer task explain`.")
-
-    async def _value(self, wait: Wait, task: schemas.Task, *, stale: bool) -> V:
-        request = operations.get_task_result(task["id"], stale=stale)
-        body = await wait.read(request) if task.get("result_bytes") else b""
-        may_be_typed = "group" in task or metadata.is_marked(task.get("tracestate"))
-        return cast("V", decode_result(body, may_be_typed, task["code"]))
 
     async def _status(self, io: Io) -> schemas.Task:
         while True:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import math
 import time
 from typing import Any, TypeVar, cast
+from urllib.parse import unquote
 
+from . import _operations as operations
 from ._client import Client
-from ._errors import ResultTimeout, Unavailable
+from ._errors import Rejected, ResultTimeout, Unavailable
 from ._http import Response
 from ._io import Io
 from ._request import Request
@@ -19,6 +21,9 @@ POLL_SECONDS_MAX = 20
 # For the last response, so that a timeout of 0 still gets a result that is ready.
 GRACE_SECONDS = 2
 PAUSE_SECONDS = 0.1
+# A node that has lost its leader would not see the end of the task.
+LOCAL_POLL_MS = 1000
+SOURCE_HEADERS = {name: f"bessemer-task-{name}" for name in ("code", "group", "tracestate")}
 
 
 class Wait:
@@ -50,3 +55,24 @@ class Wait:
 
     async def read(self, request: Request[T]) -> T:
         return cast("T", (await self.response(request)).value)
+
+    async def quick_result(self, id: str) -> tuple[bytes, dict[str, str]] | None:
+        """The result of a task that completes soon, and the task's fields that decode it.
+
+        It takes one request. Success is final, so a node reports it without a round trip to the
+        leader. A node of 0.5.0 neither waits nor sends those fields.
+        """
+        if Client._substitute:
+            return None
+        wait_ms = min(LOCAL_POLL_MS, self.poll_ms())
+        try:
+            found = await self.response(operations.get_task_result(id, stale=True, wait_ms=wait_ms))
+        except Rejected as error:
+            if error.status != 404:
+                raise
+            return None
+        headers = found.headers
+        if headers.get("bessemer-task-state") != "complete":
+            return None
+        given = SOURCE_HEADERS.items()
+        return found.body, {name: unquote(headers[key]) for name, key in given if key in headers}
