@@ -100,7 +100,7 @@ class Connection:
     async def read(self, count: int) -> bytes:
         while len(self.buffer) < count:
             await self.receive()
-        data = bytes(self.buffer[:count])
+        data = bytes(self.buffer if count == len(self.buffer) else self.buffer[:count])
         del self.buffer[:count]
         return data
 

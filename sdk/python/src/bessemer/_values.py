@@ -25,7 +25,47 @@ The value of any `Retry-After` header is therefore valid. A negative delay means
 DEPTH_MAX = 100
 SURROGATE = re.compile("[\ud800-\udfff]")
 
-encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+# Long text is looked for in containers of this size, down to this depth.
+LONG_CHARS_MIN, SEARCHED_ITEMS_MAX, SEARCHED_DEPTH_MAX = 4096, 16, 3
+CONTAINERS = dict, list, tuple
+
+plain_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+# The backslash is first, because the other replacements add some.
+ESCAPED = '\\"' + "".join(map(chr, range(32)))
+REPLACEMENTS_MAX = 5
+
+
+def encode(value: Any) -> str:
+    """Compact JSON."""
+    parts = with_long_text(value, 0)
+    return "".join(parts) if parts else plain_json(value)
+
+
+def with_long_text(value: Any, depth: int) -> list[str] | None:
+    """The parts of `plain_json`, which is several times slower on long text. None without any."""
+    cls = type(value)
+    if cls is str:
+        return quoted(value) if len(value) >= LONG_CHARS_MIN else None
+    if cls not in CONTAINERS or len(value) > SEARCHED_ITEMS_MAX or depth == SEARCHED_DEPTH_MAX:
+        return None
+    items = value.values() if cls is dict else value
+    found = [with_long_text(item, depth + 1) for item in items]
+    if not any(found) or (cls is dict and any(type(key) is not str for key in value)):
+        return None
+    parts: list[str] = []
+    for key, item, own in zip(value, items, found):
+        parts += [f",{plain_json(key)}:" if cls is dict else ",", *(own or [plain_json(item)])]
+    start, end = "{}" if cls is dict else "[]"
+    return [start, parts[0][1:], *parts[1:], end]
+
+
+def quoted(text: str) -> list[str]:
+    found = [char for char in ESCAPED if char in text]
+    if len(found) > REPLACEMENTS_MAX:
+        return [plain_json(text)]
+    for char in found:
+        text = text.replace(char, plain_json(char)[1:-1])
+    return ['"', text, '"']
 
 
 def signed_milliseconds(value: Duration) -> float:
@@ -66,6 +106,29 @@ def delay_milliseconds(value: Delay, name: str) -> int:
     )
 
 
+def is_plain(container: Any, depth: int) -> bool:
+    """A quick check for the usual types. If it is False, `find_problem` has to decide."""
+    if type(container) is dict:
+        for key in container:
+            if type(key) is not str or (not key.isascii() and SURROGATE.search(key)):
+                return False
+        container = container.values()
+    elif type(container) is not list and type(container) is not tuple:
+        return False
+    for item in container:
+        cls = type(item)
+        if cls is str:
+            if not item.isascii() and SURROGATE.search(item):
+                return False
+        elif cls is float:
+            if not math.isfinite(item):
+                return False
+        elif cls is not int and cls is not bool and item is not None:
+            if depth + 1 >= DEPTH_MAX or not is_plain(item, depth + 1):
+                return False
+    return True
+
+
 def find_problem(value: object, depth: int) -> tuple[str, str] | None:
     """The path to the first part that JSON cannot represent, and the reason."""
     if value is None or isinstance(value, int):
@@ -78,6 +141,8 @@ def find_problem(value: object, depth: int) -> tuple[str, str] | None:
         return "", f"has the type {type(value).__name__}"
     if depth == DEPTH_MAX:
         return "", f"is circular, or nested more than {DEPTH_MAX} levels deep"
+    if is_plain(value, depth):
+        return None
     for key, item in value.items() if isinstance(value, dict) else enumerate(value):
         if isinstance(value, dict) and (not isinstance(key, str) or find_problem(key, depth)):
             return "", f"has the key {key!r}, which is not a valid string"

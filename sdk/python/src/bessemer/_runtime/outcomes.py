@@ -14,6 +14,9 @@ from .stacks import format_error, printable
 TRACE_END_LENGTH = 32_768
 MESSAGE_LENGTH_MAX = 40_000
 LAMBDA_COMPAT = os.environ.get("_BESSEMER_LAMBDA_COMPAT") == "1"
+LONG_CHARS_MIN, FIELDS_MAX, REPLACEMENTS_MAX = 4096, 16, 5
+# The backslash is first, because the other replacements add some.
+ESCAPED = '\\"' + "".join(map(chr, range(32)))
 
 plain_json = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -28,10 +31,37 @@ def encode_result(result: Any) -> bytes:
     if not LAMBDA_COMPAT:
         # Several times faster, and enough for most results.
         try:
-            return plain_json(result).encode(errors="backslashreplace")
+            return result_json(result).encode(errors="backslashreplace")
         except TypeError:
             pass
     return lambda_json(result).encode(errors="backslashreplace")
+
+
+def result_json(result: Any) -> str:
+    """As `plain_json`, which is several times slower on long text, alone or in a small dict."""
+    if is_long(result):
+        return f'"{escaped(result)}"'
+    if type(result) is dict and len(result) <= FIELDS_MAX and any(map(is_long, result.values())):
+        fields = [f"{json_key(key)}: {field_json(item)}" for key, item in result.items()]
+        return "{" + ", ".join(fields) + "}"
+    return plain_json(result)
+
+
+def is_long(value: Any) -> bool:
+    return type(value) is str and len(value) >= LONG_CHARS_MIN
+
+
+def field_json(value: Any) -> str:
+    return f'"{escaped(value)}"' if is_long(value) else plain_json(value)
+
+
+def escaped(text: str) -> str:
+    found = [char for char in ESCAPED if char in text]
+    if len(found) > REPLACEMENTS_MAX:
+        return plain_json(text)[1:-1]
+    for char in found:
+        text = text.replace(char, plain_json(char)[1:-1])
+    return text
 
 
 def lambda_json(value: Any) -> str:
