@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bessemer_duties::{Desk, Keyring, Secrets};
 use bessemer_engine::{encode_request, read};
+use bessemer_model::work::TaskOptions;
 use bessemer_model::{
     AttemptId, ClusterVersion, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection,
-    Request, RetryKey,
+    Request, RetryKey, WorkCommand,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -394,22 +395,21 @@ pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) ->
 
 /// A submit has an early id only inside a transaction, and may be repeated outside of one. It may
 /// also be repeated by a caller that cannot check its arguments.
-fn hash_without_early_ids(request: &Request) -> blake3::Hash {
-    use bessemer_model::WorkCommand::SubmitTasks;
-    match &request.command {
-        Command::Work(SubmitTasks { tasks })
-            if tasks.iter().any(|it| it.options.early_id.is_some() || it.options.is_checked) =>
-        {
-            let mut tasks = tasks.clone();
-            for task in &mut tasks {
-                (task.options.early_id, task.options.is_checked) = (None, false);
-            }
-            let (project, command) =
-                (request.project.clone(), Command::Work(SubmitTasks { tasks }));
-            blake3::hash(&encode_request(&Request { project, retry: None, origin: None, command }))
-        }
-        _ => blake3::hash(&encode_request(request)),
+fn hash_without_early_ids(request: &mut Request) -> blake3::Hash {
+    fn tasks(request: &mut Request) -> impl Iterator<Item = &mut TaskOptions> {
+        let tasks: &mut [_] = match &mut request.command {
+            Command::Work(WorkCommand::SubmitTasks { tasks }) => tasks,
+            _ => &mut [],
+        };
+        tasks.iter_mut().map(|task| &mut task.options)
     }
+    let take = |it: &mut TaskOptions| (it.early_id.take(), std::mem::take(&mut it.is_checked));
+    let taken: Vec<_> = tasks(request).map(take).collect();
+    let hash = blake3::hash(&encode_request(request));
+    for (options, taken) in tasks(request).zip(taken) {
+        (options.early_id, options.is_checked) = taken;
+    }
+    hash
 }
 
 /// The outcome was none of those the command can have: the two halves of the program disagree.

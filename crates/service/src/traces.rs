@@ -118,7 +118,7 @@ impl Service {
 }
 
 /// What `read` gives for the request without its trace contexts.
-pub(crate) fn without_traces<T>(request: &mut Request, read: impl FnOnce(&Request) -> T) -> T {
+pub(crate) fn without_traces<T>(request: &mut Request, read: impl FnOnce(&mut Request) -> T) -> T {
     let taken = take_traces(&mut request.command);
     let found = read(request);
     if !taken.is_empty() {

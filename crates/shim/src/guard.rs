@@ -94,6 +94,7 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
         events,
         inbox,
         runner: Wire::new(runner),
+        is_adopted: false,
         output,
         is_output_closed: false,
         running: None,
@@ -123,7 +124,7 @@ pub(crate) fn run(alive: &Path, place: Place<'_>) -> io::Result<()> {
     guard.devices.clear();
     if rests {
         // A runner that is gone removes it.
-        guard.report(&Said::Rests);
+        guard.report(Said::Rests);
     }
     if let Some((cause, how)) = cause.zip(how) {
         guard.conclude_shared(&cause, &how);
@@ -189,6 +190,8 @@ struct Guard {
     inbox: Inbox,
     /// The newest that was heard of.
     runner: Wire<UnixStream>,
+    /// That runner has not started this guard, and so may be of an earlier release.
+    is_adopted: bool,
     /// What the worker writes, until it begins.
     output: Option<PipeReader>,
     is_output_closed: bool,
@@ -294,7 +297,7 @@ impl Guard {
                     return self.exited().or_else(|| self.asked());
                 }
                 Some(Event::OutputClosed) => self.is_output_closed = true,
-                Some(Event::Said(said)) => self.report(&said),
+                Some(Event::Said(said)) => self.report(said),
                 Some(Event::Gone) => {
                     self.running.as_ref()?;
                     if let Some(init) = ForkedInit::own_now()
@@ -394,6 +397,7 @@ impl Guard {
     /// Listens to another runner from now on.
     fn follow(&mut self, runner: UnixStream) -> io::Result<()> {
         let before = std::mem::replace(&mut self.runner, Wire::new(runner));
+        self.is_adopted = true;
         self.orphan();
         self.instance.iter_mut().for_each(|instance| instance.shared.replay());
         // It is gone, or nobody's runner any more.
@@ -563,9 +567,9 @@ impl Guard {
             // Where that is not possible, the attempt is lost with its runner.
             let _ = files::write_exit(dir, &how);
         }
-        used.into_iter().for_each(|used| self.report(&Said::Used(used)));
+        used.into_iter().for_each(|used| self.report(Said::Used(used)));
         // A runner that is gone reads it.
-        self.report(&Said::Ended(how));
+        self.report(Said::Ended(how));
         self.runner.finish();
     }
 }

@@ -15,6 +15,7 @@ mod disk;
 mod fence;
 pub mod files;
 mod forked;
+pub mod framing;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod grace;

@@ -1,4 +1,4 @@
-//! What a runner tells a guard, and what it hears: one JSON object a line, on a socket.
+//! What a runner tells a guard, and what it hears. `framing.rs` has the bytes on their socket.
 
 use std::fmt;
 use std::io::{self, Write};

@@ -9,8 +9,10 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 
-/// An empty buffer shrinks to this.
-const BUFFER_BYTES: usize = 32 << 10;
+/// A read has at least this much room.
+const READ_BYTES: usize = 32 << 10;
+/// An empty buffer shrinks to this. Faulting its pages in again costs more than a message's copies.
+const BUFFER_BYTES: usize = 1 << 20;
 /// Of one `receive`, roughly.
 const RECEIVED_BYTES_MAX: usize = 2 << 20;
 
@@ -40,7 +42,7 @@ impl<S: AsFd> Wire<S> {
         }
         let length_max = self.input.len() + RECEIVED_BYTES_MAX;
         while !self.is_closed && self.input.len() < length_max {
-            self.input.reserve(BUFFER_BYTES);
+            self.input.reserve(READ_BYTES);
             match recv(&self.socket, spare_capacity(&mut self.input), RecvFlags::DONTWAIT) {
                 Err(Errno::AGAIN | Errno::INTR) => return,
                 Ok((0, _)) | Err(_) => self.is_closed = true,

@@ -267,11 +267,14 @@ struct TcpReceiver<R> {
     /// Bytes read and not yet given out; frames begin at `from`.
     buffer: Vec<u8>,
     from: usize,
+    /// The start of a large message, which is read into its own allocation, and its length. While
+    /// this is set, `buffer` is empty.
+    large: Option<(Vec<u8>, usize)>,
 }
 
 impl<R: AsyncRead + Unpin + Send + 'static> TcpReceiver<R> {
     fn new(read: R) -> TcpReceiver<R> {
-        TcpReceiver { read, buffer: Vec::with_capacity(READ_BUFFER_BYTES), from: 0 }
+        TcpReceiver { read, buffer: Vec::with_capacity(READ_BUFFER_BYTES), from: 0, large: None }
     }
 
     /// Takes a whole frame out of the buffer; otherwise says how many bytes must be in it first.
@@ -293,17 +296,28 @@ impl<R: AsyncRead + Unpin + Send + 'static> TcpReceiver<R> {
         if self.from == self.buffer.len() {
             self.buffer.clear();
             self.from = 0;
-            // One large snapshot chunk must not hold its memory for the stream's life.
-            self.buffer.shrink_to(READ_BUFFER_BYTES);
         }
         Ok(Ok(message))
+    }
+
+    /// Reads the rest of `large`. Cancel-safe.
+    async fn finish_large(&mut self) -> io::Result<Option<Vec<u8>>> {
+        while let Some((message, bytes)) = &mut self.large
+            && message.len() < *bytes
+        {
+            let mut rest = (&mut self.read).take((*bytes - message.len()) as u64);
+            if Step::Network.during(std::pin::pin!(rest.read_buf(message))).await? == 0 {
+                return Err(ended_inside());
+            }
+        }
+        Ok(self.large.take().map(|(message, _)| message))
     }
 }
 
 impl<R: AsyncRead + Unpin + Send + 'static> NetReceiver for TcpReceiver<R> {
-    /// Cancel-safe: every byte read is in `buffer` before the next await.
+    /// Cancel-safe: every byte read is in `buffer` or `large` before the next await.
     async fn receive(&mut self) -> io::Result<Option<Vec<u8>>> {
-        loop {
+        while self.large.is_none() {
             let wanted = match self.take_frame()? {
                 Ok(message) => return Ok(Some(message)),
                 Err(wanted) => wanted,
@@ -312,21 +326,26 @@ impl<R: AsyncRead + Unpin + Send + 'static> NetReceiver for TcpReceiver<R> {
                 self.buffer.drain(..self.from);
                 self.from = 0;
             }
+            if wanted > READ_BUFFER_BYTES {
+                let mut message = Vec::with_capacity(wanted - LENGTH_BYTES);
+                message.extend_from_slice(&self.buffer[LENGTH_BYTES..]);
+                self.buffer.clear();
+                self.large = Some((message, wanted - LENGTH_BYTES));
+                break;
+            }
             let missing = wanted - self.buffer.len();
             self.buffer.reserve(missing.max(READ_BUFFER_BYTES / 2));
             let read = std::pin::pin!(self.read.read_buf(&mut self.buffer));
             if Step::Network.during(read).await? == 0 {
-                return if self.buffer.is_empty() {
-                    Ok(None)
-                } else {
-                    Err(io::Error::new(
-                        io::ErrorKind::UnexpectedEof,
-                        "the peer stream ended inside a message",
-                    ))
-                };
+                return if self.buffer.is_empty() { Ok(None) } else { Err(ended_inside()) };
             }
         }
+        self.finish_large().await
     }
+}
+
+fn ended_inside() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the peer stream ended inside a message")
 }
 
 fn oversize(bytes: usize) -> io::Error {

@@ -12,8 +12,8 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use bessemer_model::work::Cpus;
-use bessemer_shim::{Order, Said};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use bessemer_shim::{Invocation, Order, Said, framing};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
@@ -28,6 +28,8 @@ use super::{Local, WorkerEgress};
 const WAITING: usize = 2;
 /// After one is taken, the next is started: not at once, since the task that took it needs the processor.
 const NEXT_AFTER: Duration = Duration::from_millis(10);
+/// An empty input buffer shrinks to this, and a read has at least this much room.
+const INPUT_BYTES: usize = 8 << 10;
 
 #[derive(Clone)]
 pub(crate) struct Shims(Arc<Inner>);
@@ -60,7 +62,10 @@ pub(crate) struct Shim {
     orders: OwnedWriteHalf,
     /// Orders that leave with the next write.
     queued: Vec<u8>,
-    said: Lines<BufReader<OwnedReadHalf>>,
+    said: OwnedReadHalf,
+    /// What was read from `said`. Its first `decoded` bytes were returned as messages.
+    input: Vec<u8>,
+    decoded: usize,
 }
 
 impl Shims {
@@ -209,7 +214,7 @@ impl Shim {
     fn new(guard: Option<Child>, socket: Socket) -> io::Result<Shim> {
         socket.set_nonblocking(true)?;
         let (said, orders) = UnixStream::from_std(socket)?.into_split();
-        Ok(Shim { guard, orders, queued: Vec::new(), said: BufReader::new(said).lines() })
+        Ok(Shim { guard, orders, queued: Vec::new(), said, input: Vec::new(), decoded: 0 })
     }
 
     /// The guard at the other end of `socket`, which another start of this runner began; without one, a guard
@@ -230,8 +235,12 @@ impl Shim {
     }
 
     pub fn queue(&mut self, order: &Order) {
-        serde_json::to_writer(&mut self.queued, order).expect("an order has no failing parts");
-        self.queued.push(b'\n');
+        framing::encode_line(&mut self.queued, order);
+    }
+
+    /// Only for a guard of its own, which is of this release.
+    pub fn queue_invocation(&mut self, invocation: Box<Invocation>) {
+        framing::encode(&mut self.queued, Order::Invoke(invocation));
     }
 
     pub async fn flush(&mut self) {
@@ -247,14 +256,31 @@ impl Shim {
 
     /// What it says next; `None` when it has ended. Cancel-safe.
     pub async fn said(&mut self) -> Option<Said> {
-        let line = self.said.next_line().await.ok()??;
-        serde_json::from_str(&line).ok()
+        loop {
+            if let Some((said, bytes)) = framing::decode(&self.input[self.decoded..]).ok()? {
+                self.decoded += bytes;
+                return Some(said);
+            }
+            self.read().await?;
+        }
+    }
+
+    /// `None` at the end of the input. Cancel-safe.
+    async fn read(&mut self) -> Option<()> {
+        self.input.drain(..std::mem::take(&mut self.decoded));
+        if self.input.is_empty() {
+            self.input.shrink_to(INPUT_BYTES);
+        }
+        self.input.reserve(INPUT_BYTES);
+        self.said.read_buf(&mut self.input).await.is_ok_and(|bytes| bytes > 0).then_some(())
     }
 
     /// Ends everything, and waits for it.
     pub async fn end(mut self) {
         self.order(&Order::End).await;
-        while let Ok(Some(_)) = self.said.next_line().await {}
+        while self.read().await.is_some() {
+            self.decoded = self.input.len();
+        }
         if let Some(mut guard) = self.guard
             && let Err(error) = guard.wait().await
         {

@@ -237,6 +237,7 @@ impl Worker {
                 let until_ms = first.until_ms;
                 self.begin(Some(first), until_ms);
             }
+            Order::Invoke(invocation) => self.shim.queue_invocation(invocation),
             order => self.shim.queue(&order),
         }
     }

@@ -15,6 +15,7 @@ use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::{read, write};
 
 use super::Guard;
+use crate::framing::{decode, encode, encode_line};
 use crate::protocol::{Order, Said};
 use crate::warm::http::Request;
 use crate::warm::server::Exchange;
@@ -83,15 +84,17 @@ impl Guard {
     }
 
     /// Queues a message for the runner.
-    pub(super) fn report(&mut self, said: &Said) {
-        serde_json::to_writer(&mut self.runner.output, said).expect("all keys are strings");
-        self.runner.output.push(b'\n');
+    pub(super) fn report(&mut self, said: Said) {
+        match self.is_adopted {
+            true => encode_line(&mut self.runner.output, &said),
+            false => encode(&mut self.runner.output, said),
+        }
     }
 
     pub(super) fn flush(&mut self) {
         if let Some(instance) = &mut self.instance {
             instance.stream.iter_mut().for_each(|stream| stream.wire.flush());
-            instance.shared.take_reports().iter().for_each(|said| self.report(said));
+            instance.shared.take_reports().into_iter().for_each(|said| self.report(said));
         }
         self.runner.flush();
     }
@@ -124,13 +127,14 @@ impl Guard {
     fn receive_orders(&mut self) {
         let (runner, pending) = (&mut self.runner, &mut self.inbox.pending);
         runner.receive();
-        let whole = runner.input.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        for order in serde_json::Deserializer::from_slice(&runner.input[..whole]).into_iter() {
-            let Ok(order) = order else {
+        let mut whole = 0;
+        while let Some(decoded) = decode(&runner.input[whole..]).transpose() {
+            let Ok((order, bytes)) = decoded else {
                 runner.is_closed = true;
                 break;
             };
             pending.push_back(Event::Ordered(order));
+            whole += bytes;
         }
         runner.input.drain(..whole);
         if runner.is_closed {

@@ -103,24 +103,24 @@ impl Guard {
                 if let Some(announcement) = announcement {
                     // If init is gone, that ends the instance.
                     let _ = announcement.process.map(|id| self.init.order(&Order::Serves(id)));
-                    self.report(&Said::Announced(announcement));
+                    self.report(Said::Announced(announcement));
                 }
                 self.meter.iter_mut().for_each(Meter::skip_cpu);
-                self.report(&Said::RunsFrom(boot_time()));
-                self.report(&Said::Ready);
+                self.report(Said::RunsFrom(boot_time()));
+                self.report(Said::Ready);
             }
             Step::Answered { answer, has_log, wants_replacement } => {
                 // Before the answer, after which the runner would send the next attempt.
                 if wants_replacement {
-                    self.report(&Said::Draining);
+                    self.report(Said::Draining);
                 }
                 if has_log {
-                    self.report(&Said::HasLog);
+                    self.report(Said::HasLog);
                 }
                 if let Some(used) = self.meter.as_mut().map(Meter::lap) {
-                    self.report(&Said::Used(used));
+                    self.report(Said::Used(used));
                 }
-                self.report(&Said::Answered(answer));
+                self.report(Said::Answered(answer));
             }
             Step::Continue => {}
         }

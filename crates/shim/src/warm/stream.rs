@@ -123,6 +123,8 @@ impl Decoder {
         let (mut frames, mut rest) = (Vec::new(), &input[..]);
         while let Some((mut frame, missing)) = self.partial.take().or_else(|| head(&mut rest)) {
             let (part, after) = rest.split_at(missing.min(rest.len() as u64) as usize);
+            let room = (self.kept_max - frame.body.len()) as u64;
+            frame.body.reserve_exact(missing.min(room).min(BODY_BYTES_MAX) as usize);
             frame.body.extend_from_slice(&part[..part.len().min(self.kept_max - frame.body.len())]);
             rest = after;
             if missing > part.len() as u64 {

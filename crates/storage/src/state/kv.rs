@@ -23,6 +23,8 @@ use crate::files::{self, HeldDir};
 /// When every row is read: files open at a time, and bytes asked of the device at once.
 const CHECKED_FILES_OPEN: i32 = 64;
 const READ_AHEAD_BYTES: usize = 2 << 20;
+/// What RocksDB adds to a batch, and to each write in it, at most.
+const WRITE_HEADER_BYTES: usize = 12;
 
 /// A map on disk; clones share it. It is closed when the last clone and the last view are gone.
 /// Closing tries to flush but cannot say whether it did: who must know calls `flush` before.
@@ -234,7 +236,15 @@ impl Kv for RocksKv {
 
     fn write_borrowed(&self, batch: &WriteBatch) -> io::Result<()> {
         let open = &self.open;
-        let mut rocks = rocksdb::WriteBatch::default();
+        let bytes = |write: &Write| match write {
+            Write::Put { key, value, .. } => WRITE_HEADER_BYTES + key.len() + value.len(),
+            Write::Delete { key, .. } | Write::DeleteOnce { key, .. } => {
+                WRITE_HEADER_BYTES + key.len()
+            }
+        };
+        // Growing would copy megabytes again and again, into memory that has to be faulted in.
+        let bytes = WRITE_HEADER_BYTES + batch.writes.iter().map(bytes).sum::<usize>();
+        let mut rocks = rocksdb::WriteBatch::with_capacity_bytes(bytes);
         for write in &batch.writes {
             match write {
                 Write::Put { table, key, value } => rocks.put_cf(open.table(*table), key, value),

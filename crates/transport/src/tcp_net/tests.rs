@@ -72,6 +72,25 @@ async fn an_end_inside_a_message_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_large_message_bypasses_the_buffer_and_survives_a_cancelled_read() {
+    let large: Vec<u8> = (0..5 * READ_BUFFER_BYTES).map(|at| (at % 251) as u8).collect();
+    let frame = [&(large.len() as u32).to_be_bytes()[..], &large].concat();
+    let (mut feed, read) = tokio::io::duplex(4 * frame.len());
+    let (mut receiver, (first, rest)) = (TcpReceiver::new(read), frame.split_at(frame.len() / 2));
+    feed.write_all(first).await.unwrap();
+    tokio::select! {
+        biased;
+        early = receiver.receive() => panic!("{early:?}"),
+        () = std::future::ready(()) => assert_eq!(receiver.buffer.capacity(), READ_BUFFER_BYTES),
+    }
+    feed.write_all(&[rest, &[0, 0, 0, 1, 7], first].concat()).await.unwrap();
+    drop(feed);
+    assert_eq!(receiver.receive().await.unwrap(), Some(large));
+    assert_eq!(receiver.receive().await.unwrap(), Some(vec![7]));
+    assert_eq!(receiver.receive().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+}
+
+#[tokio::test]
 async fn an_oversize_length_is_refused_before_any_memory_is_taken() {
     let (mut feed, read) = tokio::io::duplex(64);
     let mut receiver = TcpReceiver::new(read);
