@@ -6,6 +6,7 @@
 //! `faults.rs` hurts them, `record.rs` takes down what `bessemer_history` judges; time and tasks
 //! are `runtime`'s.
 
+pub mod ahead;
 mod batches;
 pub mod calls;
 pub mod client;

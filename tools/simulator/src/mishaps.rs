@@ -31,6 +31,8 @@ pub enum Kind {
     Ordering,
     /// A task limit, a unique task, a retry or a task group broke its rule.
     Flow,
+    /// A task that was assigned ahead, or its return, broke a rule.
+    Ahead,
     /// A project had a wrong source address, or an address had two holders or none.
     Egress,
     /// A warm instance outlived its revision or its code package.
@@ -56,6 +58,7 @@ impl Kind {
             Kind::Push => "push",
             Kind::Ordering => "ordering",
             Kind::Flow => "flow control",
+            Kind::Ahead => "assigning ahead",
             Kind::Egress => "egress",
             Kind::Instances => "no instance left",
             Kind::Statistics => "statistics",

@@ -16,7 +16,7 @@ impl Plan {
         self.mutant = Some(mutant);
         // Only `More::Ordering` needs one of these.
         (self.push, self.egress, self.ordering) = (false, false, false);
-        (self.upgrade, self.flow) = (false, false);
+        (self.upgrade, self.flow, self.ahead) = (false, false, false);
         let Hint { kinds, more } = hint(mutant);
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();
@@ -32,6 +32,7 @@ impl Plan {
             }
             More::Ordering => Plan { ordering: true, ..self },
             More::Flow => Plan { flow: true, ..self },
+            More::Ahead => Plan { ahead: true, ..self },
             More::Both => self.with_many_snapshots().with_many_clients(),
             More::ThreeNodes => {
                 self.settings.nodes = 3;
@@ -83,6 +84,8 @@ enum More {
     Ordering,
     /// The workload with task limits and task groups.
     Flow,
+    /// The workload with short tasks on workers.
+    Ahead,
     Both,
     /// Both, and three nodes: a scene's sides.
     ThreeNodes,
@@ -164,6 +167,9 @@ fn hint(mutant: Mutant) -> Hint {
         | M::WaitEndsTwice
         | M::SealRepeatsCallback
         | M::CallbackBeforeRetry => (&[KillOne, Transfer], More::Flow),
+        M::LimitedTaskAssignedAhead | M::StaleReturnAccepted | M::AheadWaitsBehindLongTask => {
+            (&[Transfer], More::Ahead)
+        }
         M::SnapshotWithoutKeyedOutcomes | M::PurgePastFlush => (&[], More::Snapshots),
         _ => (&[], More::Nothing),
     };

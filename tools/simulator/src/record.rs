@@ -18,7 +18,7 @@ use bessemer_service::group_of;
 use crate::doors::Door;
 use crate::queues::project_of;
 use crate::security::Ledger;
-use crate::{egress, flow, ordering, push, refill, remote, tasks, warm, workload};
+use crate::{ahead, egress, flow, ordering, push, refill, remote, tasks, warm, workload};
 
 /// What was seen of one group.
 #[derive(Default)]
@@ -85,6 +85,7 @@ pub struct Record {
     pub ordering: ordering::Ledger,
     pub warm: warm::Ledger,
     pub streams: flow::streams::Ledger,
+    pub ahead: ahead::ledger::Ledger,
 }
 
 impl Record {
@@ -99,6 +100,7 @@ impl Record {
             ordering: ordering::Ledger::default(),
             warm: warm::Ledger::default(),
             streams: flow::streams::Ledger::default(),
+            ahead: ahead::ledger::Ledger::default(),
         }
     }
 

@@ -1,5 +1,5 @@
 //! A machine that runs tasks without being a node: the real runner, which asks the nodes' desks through their
-//! doors.
+//! doors. The workers of `ahead` use the same connection.
 //!
 //! Not here: gRPC and its client's end (crates `client` and `remote`), which need sockets. Calls take the same
 //! way here: to one node, and to the next when that is silent.
@@ -13,7 +13,10 @@ use bessemer_model::{Failure, NodeId, NotDone, PackageId, RunnerId, TaskId};
 use bessemer_seam::BoxFuture;
 use bessemer_seam::dispatcher::{Dispatcher, FoundPackage, HeldStream};
 use bessemer_seam::runtime::SharedRuntime;
-use bessemer_service::{Caller, HeldTasks, RunnerDesk, RunnerStart, Service, ServiceError};
+use bessemer_service::{
+    Caller, HeldTasks, Principal, RunnerDesk, RunnerStart, Service, ServiceError, WorkerFunctions,
+    WorkerJoin,
+};
 
 use crate::cluster::Cluster;
 use crate::doors::Doors;
@@ -39,17 +42,13 @@ pub async fn run(cluster: Cluster, workload: Arc<Workload>, mut rng: Rng) {
     let shops: Vec<_> = (0..cluster.settings.groups).map(|_| Workshop::default()).collect();
     loop {
         let life = sim.begin_life(MACHINE, clock.clone());
-        let line = Arc::new(Line {
-            sim: sim.clone(),
-            life,
-            doors: cluster.doors.clone(),
-            moves: AtomicUsize::new(rng.below(5) as usize),
-            cut: AtomicBool::new(false),
-        });
+        let line = Line::new(&sim, life, &cluster.doors, rng.below(5) as usize);
         let runtime: SharedRuntime = Arc::new(sim.runtime(life));
         let runner = RunnerId::new("machine");
         let desks = (0..cluster.settings.groups).map(|group| -> Arc<dyn Dispatcher> {
-            Arc::new(Remote { line: line.clone(), group, boot: Arc::default() })
+            let caller = Caller::new(Principal::Runner { pools: None });
+            let identity = Identity { name: "machine", caller, functions: None };
+            Arc::new(Remote::new(line.clone(), group, identity))
         });
         let (me, slots) = ((MACHINE, runner, life), (cluster.settings.slots, &shops[..]));
         let seen = (&cluster.doors, &cluster.record);
@@ -68,9 +67,9 @@ pub async fn run(cluster: Cluster, workload: Arc<Workload>, mut rng: Rng) {
                     // Many outlast the lease, and some also a grace.
                     let length = length * 2;
                     sim.note(format_args!("machine cut off for {length:?}"));
-                    line.cut.store(true, Ordering::Relaxed);
+                    line.set_cut(true);
                     sim.sleep(length).await;
-                    line.cut.store(false, Ordering::Relaxed);
+                    line.set_cut(false);
                 }
                 1 => {
                     sim.note(format_args!("machine stands still for {length:?}"));
@@ -100,7 +99,7 @@ pub async fn run(cluster: Cluster, workload: Arc<Workload>, mut rng: Rng) {
 }
 
 /// Where the runners of all groups ask.
-struct Line {
+pub(crate) struct Line {
     sim: Sim,
     life: Life,
     doors: Doors,
@@ -111,6 +110,15 @@ struct Line {
 }
 
 impl Line {
+    pub(crate) fn new(sim: &Sim, life: Life, doors: &Doors, moves: usize) -> Arc<Line> {
+        let (moves, cut) = (AtomicUsize::new(moves), AtomicBool::new(false));
+        Arc::new(Line { sim: sim.clone(), life, doors: doors.clone(), moves, cut })
+    }
+
+    pub(crate) fn set_cut(&self, is_cut: bool) {
+        self.cut.store(is_cut, Ordering::Relaxed);
+    }
+
     fn here(&self) -> usize {
         self.moves.load(Ordering::Relaxed)
     }
@@ -145,33 +153,53 @@ impl Line {
     }
 }
 
+/// What a node knows of a runner or worker from its token and its requests.
+pub(crate) struct Identity {
+    pub name: &'static str,
+    pub caller: Caller,
+    /// Set for a worker, which also takes partial lists.
+    pub functions: Option<WorkerFunctions>,
+}
+
 /// The desk of one group.
-struct Remote {
+#[derive(Clone)]
+pub(crate) struct Remote {
     line: Arc<Line>,
     group: usize,
+    identity: Arc<Identity>,
     /// The number under which it joined first; 0 until then.
     boot: Arc<AtomicU64>,
 }
 
-/// As a door does it for who bears a runner's token.
-fn desk(service: &Service, group: usize, boot: u64) -> RunnerDesk {
-    let start = RunnerStart { runner: RunnerId::new("machine"), boot };
-    let runner = Caller::new(bessemer_service::Principal::Runner { pools: None });
-    let desk = service.desk(&runner, group, start);
-    desk.ok().flatten().expect("the machine is a runner, and the group is there")
-}
-
 impl Remote {
+    pub(crate) fn new(line: Arc<Line>, group: usize, identity: Identity) -> Remote {
+        Remote { line, group, identity: Arc::new(identity), boot: Arc::default() }
+    }
+
+    /// Calls the desk of the present node, as a door does it. `None` when that does not respond in
+    /// time, or does not know a worker's project yet.
+    async fn ask<T: Send + 'static>(
+        &self,
+        (boot, longest): (u64, Duration),
+        call: impl FnOnce(RunnerDesk) -> BoxFuture<'static, T>,
+    ) -> Option<T> {
+        let start = RunnerStart { runner: RunnerId::new(self.identity.name), boot };
+        let asked = self.line.ask(longest, |service| {
+            let desk = service.desk(&self.identity.caller, self.group, start);
+            let called = desk.ok().flatten().map(call);
+            Box::pin(async move { Some(called?.await) })
+        });
+        asked.await.flatten()
+    }
+
     /// Asks until there is an answer, or a refusal.
     async fn insist<T: Send + 'static>(
         &self,
-        call: impl Fn(RunnerDesk) -> BoxFuture<'static, Result<T, ServiceError>>,
+        call: impl Fn(RunnerDesk) -> BoxFuture<'static, Result<T, ServiceError>> + Sync,
     ) -> Option<T> {
         loop {
-            let (at, group) = (self.line.here(), self.group);
-            let boot = self.boot.load(Ordering::Relaxed);
-            let asked = self.line.ask(ANSWER_TIME_MAX, |service| call(desk(&service, group, boot)));
-            match asked.await {
+            let (at, boot) = (self.line.here(), self.boot.load(Ordering::Relaxed));
+            match self.ask((boot, ANSWER_TIME_MAX), &call).await {
                 Some(Ok(answer)) => return Some(answer),
                 Some(Err(ServiceError::Rejected(_) | ServiceError::Forbidden(_))) => return None,
                 Some(Err(_)) | None => self.line.leave(at).await,
@@ -188,9 +216,18 @@ impl Dispatcher for Remote {
             let (again, leaves) = (known != 0 || offer.slots == 0, offer.slots == 0);
             let boot = if known == 0 { first } else { known };
             while self.line.sim.now() < began + JOIN_PATIENCE {
-                let (at, group, offer) = (self.line.here(), self.group, offer.clone());
-                let asked = self.line.ask(JOIN_TIME_MAX, move |service| {
-                    Box::pin(async move { desk(&service, group, boot).join(offer, again).await })
+                let (at, offer) = (self.line.here(), offer.clone());
+                let functions = self.identity.functions.clone();
+                let asked = self.ask((boot, JOIN_TIME_MAX), move |desk| {
+                    Box::pin(async move {
+                        let Some(functions) = functions else {
+                            return desk.join(offer, again).await;
+                        };
+                        match desk.join_worker(offer, again, functions).await? {
+                            WorkerJoin::Joined { grant, .. } => Ok(grant),
+                            WorkerJoin::NeedsFunctions => unreachable!("every join names them"),
+                        }
+                    })
                 });
                 match asked.await {
                     Some(Ok(grant)) => {
@@ -208,8 +245,8 @@ impl Dispatcher for Remote {
     }
 
     fn held(&self, _runner: RunnerId) -> Box<dyn HeldStream> {
-        let (line, group, boot) = (self.line.clone(), self.group, self.boot.clone());
-        Box::new(Held(Box::pin(Lists { line, group, boot, open: None }.next())))
+        let coming = Box::pin(Lists { remote: self.clone(), open: None }.next());
+        Box::new(Held { coming, is_partial: false })
     }
 
     fn job(&self, task: TaskId, attempt: u32) -> BoxFuture<'_, Option<Job>> {
@@ -226,10 +263,10 @@ impl Dispatcher for Remote {
         _runner: RunnerId,
         versions: Vec<WarmVersion>,
     ) -> BoxFuture<'_, Option<WarmPlan>> {
-        let (group, boot) = (self.group, self.boot.load(Ordering::Relaxed));
+        let boot = self.boot.load(Ordering::Relaxed);
         Box::pin(async move {
-            let asked = self.line.ask(JOIN_TIME_MAX, move |service| {
-                Box::pin(async move { desk(&service, group, boot).warm_plan(versions).await })
+            let asked = self.ask((boot, JOIN_TIME_MAX), move |desk| {
+                Box::pin(async move { desk.warm_plan(versions).await })
             });
             asked.await?.ok()
         })
@@ -250,16 +287,24 @@ impl Dispatcher for Remote {
     }
 }
 
-/// The next list, under way whether or not somebody waits for it.
-struct Held(BoxFuture<'static, (Vec<HeldTask>, Lists)>);
+struct Held {
+    /// The next list, under way whether or not somebody waits for it.
+    coming: BoxFuture<'static, (Vec<HeldTask>, Lists)>,
+    is_partial: bool,
+}
 
 impl HeldStream for Held {
     fn next(&mut self) -> BoxFuture<'_, Option<Vec<HeldTask>>> {
         Box::pin(async move {
-            let (tasks, lists) = (&mut self.0).await;
-            self.0 = Box::pin(lists.next());
+            let (tasks, lists) = (&mut self.coming).await;
+            self.is_partial = lists.open.as_ref().is_some_and(|(_, held)| held.is_partial());
+            self.coming = Box::pin(lists.next());
             Some(tasks)
         })
+    }
+
+    fn is_partial(&self) -> bool {
+        self.is_partial
     }
 }
 
@@ -267,9 +312,7 @@ impl HeldStream for Held {
 type Wire = (usize, Option<Life>, u64);
 
 struct Lists {
-    line: Arc<Line>,
-    group: usize,
-    boot: Arc<AtomicU64>,
+    remote: Remote,
     /// What a node goes on telling, and over which line.
     open: Option<(Wire, HeldTasks)>,
 }
@@ -277,27 +320,27 @@ struct Lists {
 impl Lists {
     async fn next(mut self) -> (Vec<HeldTask>, Lists) {
         loop {
-            let (at, group) = (self.line.here(), self.group);
-            let boot = self.boot.load(Ordering::Relaxed);
-            let wire = (at, self.line.process(), boot);
+            let Remote { line, identity, boot, .. } = &self.remote;
+            let (at, boot) = (line.here(), boot.load(Ordering::Relaxed));
+            let (wire, allows_partial) = ((at, line.process(), boot), identity.functions.is_some());
             let open = self.open.take().filter(|(before, _)| *before == wire);
-            let told = self.line.ask(LIST_TIME_MAX, move |service| {
+            let told = self.remote.ask((boot, LIST_TIME_MAX), move |desk| {
                 Box::pin(async move {
                     let mut held = match open {
                         Some((_, held)) => held,
-                        None => desk(&service, group, boot).held(false).await.ok()?,
+                        None => desk.held(allows_partial).await.ok()?,
                     };
                     Some((held.next().await?, held))
                 })
             });
             match told.await.flatten() {
                 // Another node is asked now.
-                Some(_) if self.line.here() != at => {}
+                Some(_) if line.here() != at => {}
                 Some((tasks, held)) => {
                     self.open = Some((wire, held));
                     return (tasks, self);
                 }
-                None => self.line.leave(at).await,
+                None => line.leave(at).await,
             }
         }
     }

@@ -20,6 +20,7 @@ use futures_util::FutureExt;
 use futures_util::future::select;
 use openraft_rt::AsyncRuntime;
 
+use crate::ahead;
 use crate::client;
 use crate::cluster::{Cluster, Settings};
 use crate::egress;
@@ -97,6 +98,8 @@ pub struct Plan {
     pub warm: bool,
     /// Whether task limits, unique tasks, retries and task groups are used.
     pub flow: bool,
+    /// Whether workers run short tasks, and get some of them ahead.
+    pub ahead: bool,
     /// How long clients work while faults happen.
     pub work: Duration,
     pub kinds: Vec<Fault>,
@@ -159,6 +162,8 @@ impl Plan {
             ordering: Rng::new(seed ^ 0x006f_7264_6572).chance(300_000),
             warm: Rng::new(seed ^ 0x7761_726d).chance(500_000),
             flow: Rng::new(seed ^ 0x666c_6f77).chance(200_000),
+            // Not by chance, so that every campaign has it.
+            ahead: seed % 9 == 8,
             work: Duration::from_secs(rng.between(8, 20)),
             kinds,
             skip: BTreeSet::new(),
@@ -282,6 +287,13 @@ pub fn run(plan: &Plan, trace: TraceTo) -> Report {
         let found = flow::findings(&histories[group].applied, rows, group, &readings);
         proofs.extend(found.proofs);
         found.violations.into_iter().for_each(|text| mishaps.blame(Kind::Flow, text));
+    }
+    let group = ahead::raft_group(plan.settings.groups);
+    if let Some(Some(rows)) = states.get(group).filter(|_| plan.ahead) {
+        let observed = cluster.record.ahead.lock();
+        let found = ahead::check::findings(&histories[group].applied, rows, &observed);
+        proofs.extend(found.proofs);
+        found.violations.into_iter().for_each(|text| mishaps.blame(Kind::Ahead, text));
     }
     proofs.extend(cluster.record.warm.proofs());
     proofs.extend(mishaps.looked.iter().map(|(kind, times)| (kind.name(), *times)));
@@ -412,6 +424,20 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
             flowed.set();
         });
     }
+    let ran_ahead = Signal::default();
+    if plan.ahead {
+        let rng = Rng::new(plan.seed ^ 0x0061_6865_6164);
+        let mut application = ahead::Application::new(workload.clone(), rng);
+        if SimRuntime::timeout(READY_WITHIN, Box::pin(application.set_up())).await.is_err() {
+            end.mishaps.blame(Kind::Beyond, format!("no functions after {READY_WITHIN:?}"));
+            return;
+        }
+        let (ran_ahead, until) = (ran_ahead.clone(), sim.now() + plan.work);
+        sim.spawn(Life::HARNESS, async move {
+            application.run(until).await;
+            ran_ahead.set();
+        });
+    }
     for number in 0..plan.clients {
         let client = client::run(workload.clone(), number % TENANTS, rng.fork());
         sim.spawn(Life::HARNESS, client);
@@ -500,6 +526,10 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     if plan.flow && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(flowed.wait())).await.is_err() {
         end.mishaps.blame(Kind::Flow, format!("work is left after {DRAINED_WITHIN:?}"));
     }
+    if plan.ahead && SimRuntime::timeout(DRAINED_WITHIN, Box::pin(ran_ahead.wait())).await.is_err()
+    {
+        end.mishaps.blame(Kind::Ahead, format!("tasks are left after {DRAINED_WITHIN:?}"));
+    }
     if is_warm {
         end.mishaps.looked(Kind::Instances, 1);
         match SimRuntime::timeout(DRAINED_WITHIN, Box::pin(warm::retire(&workload, &mut rng))).await
@@ -510,8 +540,8 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
         }
     }
     for group in 0..plan.settings.groups {
-        // The tasks of the flow workload keep their payloads.
-        let drained = end.drained_ns.is_some() && !plan.flow;
+        // The tasks of these workloads keep their payloads.
+        let drained = end.drained_ns.is_some() && !plan.flow && !plan.ahead;
         end.states.push(same_everywhere(&end.cluster, group, drained, &mut end.mishaps).await);
     }
 }

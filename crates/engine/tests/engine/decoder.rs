@@ -3,9 +3,10 @@
 use bessemer_engine::{
     Batch, Part, decode_batch, decode_request, encode_batch, encode_part, encode_request, peek_part,
 };
+use bessemer_model::work::{Event, Report};
 use bessemer_model::{
-    BootCount, Command, LaneSeq, Millis, NodeId, ProjectId, QuotaPatch, Request, Role, TokenId,
-    TokenRecord,
+    BootCount, Command, LaneSeq, Millis, NodeId, ProjectId, QuotaPatch, Request, Role, RunnerId,
+    TaskId, TokenId, TokenRecord, WorkCommand,
 };
 
 use crate::mixed_operations::MixedOperations;
@@ -61,6 +62,15 @@ fn request(operations: &mut Operations) -> Request {
         }
         3 => {
             let command = Command::RevokeToken { id: TokenId::new("é") };
+            Request { project, retry: None, origin: None, command }
+        }
+        4 => {
+            let chance = &mut operations.chance;
+            let events = [Event::Lost, Event::Unstarted(1), Event::Unstarted(chance.next())];
+            let (task, runner) = (TaskId(chance.next()), RunnerId::of_worker(1, "a"));
+            let event = events[chance.below(3) as usize].clone();
+            let reports = vec![Report { task, attempt: 1, runner, incarnation: 2, event }];
+            let command = Command::Work(WorkCommand::ReportAttempts { reports });
             Request { project, retry: None, origin: None, command }
         }
         _ => operations.next().1,

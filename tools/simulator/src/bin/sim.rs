@@ -109,6 +109,9 @@ struct Arguments {
     /// Whether task limits, unique tasks, retries and task groups are used.
     #[arg(long)]
     flow: Option<bool>,
+    /// Whether workers run short tasks, and get some of them ahead.
+    #[arg(long)]
+    ahead: Option<bool>,
     /// Whether the cluster starts at the oldest served version, and is upgraded meanwhile.
     #[arg(long)]
     upgrade: Option<bool>,
@@ -160,6 +163,7 @@ impl Arguments {
         plan.egress = self.egress.unwrap_or(plan.egress);
         plan.ordering = self.ordering.unwrap_or(plan.ordering);
         plan.flow = self.flow.unwrap_or(plan.flow);
+        plan.ahead = self.ahead.unwrap_or(plan.ahead);
         plan.upgrade = self.upgrade.unwrap_or(plan.upgrade);
         plan.settings.nodes = self.nodes.unwrap_or(plan.settings.nodes);
         plan.settings.groups = self.groups.map_or(plan.settings.groups, |groups| groups as usize);
@@ -208,6 +212,7 @@ fn command(plan: &Plan) -> String {
     for (name, value, usual) in [
         ("push", plan.push, usual.push),
         ("flow", plan.flow, usual.flow),
+        ("ahead", plan.ahead, usual.ahead),
         ("egress", plan.egress, usual.egress),
         ("ordering", plan.ordering, usual.ordering),
         ("upgrade", plan.upgrade, usual.upgrade),

@@ -25,11 +25,11 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub(super) fn require(&mut self, holds: bool, violation: impl FnOnce() -> String) {
+    pub(crate) fn require(&mut self, holds: bool, violation: impl FnOnce() -> String) {
         self.violations.extend((!holds).then(violation));
     }
 
-    pub(super) fn count(&mut self, proof: &'static str, has_happened: bool) {
+    pub(crate) fn count(&mut self, proof: &'static str, has_happened: bool) {
         *self.proofs.entry(proof).or_default() += u64::from(has_happened);
     }
 }

@@ -1,5 +1,6 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
+mod assigned_ahead;
 mod deploy_locks;
 mod divergence;
 mod durable_steps;
