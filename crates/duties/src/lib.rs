@@ -11,6 +11,7 @@ mod events;
 mod history_space;
 mod images;
 mod job_secrets;
+mod key_turns;
 mod keyring;
 mod liveness;
 mod messages;

@@ -3,8 +3,8 @@
 //! Not here: whether a slot is free, which the engine checks at each assignment; when a runner has
 //! been silent for long enough (`liveness.rs`).
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use bessemer_engine::{read_pools, read_queues, read_smoke, read_waiting, read_wo
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::work::{Assignment, Capabilities, MessageSlot, MessageTask, Resources};
 use bessemer_model::{
-    CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId, WorkCommand,
-    WorkOutcome,
+    ClusterVersion, CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId,
+    WorkCommand, WorkOutcome,
 };
 use bessemer_placement::{Code, Project, Runner, View, Waiting};
 use bessemer_seam::consensus::{Consensus, Effects};
@@ -29,6 +29,7 @@ use crate::PATIENCE;
 use crate::affinity::Affinity;
 use crate::eligible::{both, by_egress};
 use crate::images::ImagePolicy;
+use crate::key_turns::KeyTurns;
 use crate::liveness::{Expiry, Liveness};
 use crate::messages::Messages;
 use crate::queue_windows::QueueWindows;
@@ -41,6 +42,11 @@ const PERIOD: Duration = Duration::from_secs(1);
 const CODES_MAX: usize = 256;
 /// The same of queues with a worker.
 const QUEUES_MAX: usize = 64;
+/// Codes of one project, priority and pool that are read first, beyond one for each vacancy.
+const SPARE_CODES: usize = 8;
+/// Codes that are read in each period whatever the index says, so that a worker whose digest misstates
+/// its functions delays a task at most.
+const SAMPLED_CODES: usize = 16;
 
 /// Places the tasks of a group, for as long as its node runs.
 pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
@@ -49,8 +55,9 @@ pub async fn place(group: Arc<dyn Consensus>, runtime: SharedRuntime) {
     let (liveness, first, first_queue) = (Liveness::default(), CodeId(0), Vec::new());
     let (affinity, claims) = (Affinity::default(), Claims::default());
     let windows = QueueWindows::default();
+    let sampled = CodeId(0);
     let mut placer =
-        Placer { group, runtime, liveness, affinity, claims, first, first_queue, windows };
+        Placer { group, runtime, liveness, affinity, claims, first, sampled, first_queue, windows };
     let mut period = placer.runtime.sleep(PERIOD);
     loop {
         let window = match placer.windows.take_remaining(placer.runtime.elapsed()) {
@@ -93,6 +100,17 @@ impl Round {
     }
 }
 
+/// Which codes the next view shows, from cluster version 6.
+#[derive(Default)]
+struct Reach {
+    /// All that are open to a runner with a vacancy, and not only the first ones.
+    is_deep: bool,
+    /// The latest view left some of those out.
+    has_more: bool,
+    /// Also the next `SAMPLED_CODES`.
+    samples: bool,
+}
+
 struct Placer {
     group: Arc<dyn Consensus>,
     runtime: SharedRuntime,
@@ -101,7 +119,9 @@ struct Placer {
     claims: Claims,
     /// Where to look for codes next.
     first: CodeId,
-    /// The same of queues with a worker.
+    /// The next of the `SAMPLED_CODES`.
+    sampled: CodeId,
+    /// Where to look for queues with a worker next.
     first_queue: Vec<u8>,
     windows: QueueWindows,
 }
@@ -127,6 +147,7 @@ impl Placer {
     async fn act(&mut self, is_periodic: bool) -> Result<(), Fault> {
         // Of codes and of queues, since any task got its slot.
         let mut rounds = [Round::default(); 2];
+        let mut reach = Reach { samples: is_periodic, ..Reach::default() };
         loop {
             let status = self.group.status();
             let is_leader = status.leader == Some(status.me);
@@ -166,7 +187,7 @@ impl Placer {
             let (mut workers, runners): (Vec<_>, Vec<_>) =
                 runners.into_iter().partition(|runner| runner.worker().is_some());
             workers.retain(|worker| !worker.lost && worker.vacancies() > 0);
-            let (view, codes, messages) = self.picture(&runners, &workers, &images)?;
+            let (view, codes, messages) = self.picture(&runners, &workers, &images, &mut reach)?;
             for ((round, begins), ends) in rounds.iter_mut().zip(begin).zip(self.are_first()) {
                 round.look(begins, ends);
             }
@@ -183,6 +204,10 @@ impl Placer {
             let begun = join(self.assign(assignments), self.assign_messages(slots)).await;
             if begun != (false, false) {
                 rounds = Default::default();
+                reach.is_deep &= self.first != CodeId(0);
+            } else if is_last && std::mem::take(&mut reach.has_more) {
+                // The first tasks may wait for resources that those behind them do not need.
+                (rounds, reach.is_deep) = (Default::default(), true);
             } else if is_last {
                 return Ok(());
             }
@@ -287,6 +312,7 @@ impl Placer {
         views: &[RunnerView],
         free_workers: &[RunnerView],
         images: &ImagePolicy,
+        reach: &mut Reach,
     ) -> Result<(View, Vec<CodeId>, Messages), Fault> {
         let full = mutants::on(Mutant::SlotsNotCounted);
         let vacancies = |it: &RunnerView| if full { it.slots } else { it.vacancies() };
@@ -304,6 +330,7 @@ impl Placer {
                 mixes: Capabilities::mixes(runner.capabilities.as_ref()),
             })
             .collect();
+        let takers = Vec::from_iter(vacant.clone().chain(free_workers));
         let free: usize = vacant.map(|runner| vacancies(runner) as usize).sum();
         let free = free.max(free_workers.iter().map(|it| it.vacancies() as usize).sum());
         if free == 0 {
@@ -311,7 +338,10 @@ impl Placer {
         }
         // Tasks that no free runner may take must not hide those behind them.
         let wanted = if images.restricts() { PLACES_COUNT_MAX } else { free };
-        let (first, tasks_max) = (self.first, wanted.min(PLACES_COUNT_MAX));
+        let tasks_max = wanted.min(PLACES_COUNT_MAX);
+        let is_v6 = self.group.cluster().version >= ClusterVersion::V6;
+        let depth =
+            if reach.is_deep { usize::MAX } else { free.min(PLACES_COUNT_MAX) + SPARE_CODES };
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
         let codes = self.group.find(|rows| {
             let is_blocked = |code, revision, pool: &_, wanted: &Resources| {
@@ -321,12 +351,21 @@ impl Placer {
                 let needs = read_work::requirements(rows, code, revision)?;
                 Ok(images.only(pool, &needs).is_some_and(|only| only.is_empty()))
             };
-            startable(rows, first, CODES_MAX, tasks_max, &pools, &is_blocked)
+            let next = if is_v6 { read_waiting::next_codes(rows, &takers, depth)? } else { None };
+            reach.has_more = next.as_ref().is_some_and(|next| next.has_more);
+            let mut ids = match &next {
+                Some(next) => next.codes.range(self.first..).take(CODES_MAX).copied().collect(),
+                None => read_waiting::startable_codes(rows, self.first, CODES_MAX)?,
+            };
+            self.first = after(&ids, CODES_MAX);
+            if next.is_some() && std::mem::take(&mut reach.samples) {
+                let sample = read_waiting::startable_codes(rows, self.sampled, SAMPLED_CODES)?;
+                self.sampled = after(&sample, SAMPLED_CODES);
+                ids = Vec::from_iter(BTreeSet::from_iter(ids.into_iter().chain(sample)));
+            }
+            startable(rows, &ids, tasks_max, &pools, &is_blocked)
         })?;
-        self.first = match codes.last() {
-            Some(last) if codes.len() == CODES_MAX => CodeId(last.code.0 + 1),
-            Some(_) | None => CodeId(0),
-        };
+        let turns = KeyTurns::of(if is_v6 { &codes[..] } else { &[] });
         let mut projects: BTreeMap<u64, Project> =
             codes.iter().map(|one| project(one.project)).collect();
         let mut codes = self.group.find(|rows| {
@@ -341,9 +380,10 @@ impl Placer {
         self.windows.hold_back(&mut queues, self.group.log_time(), self.runtime.elapsed());
         projects.extend(queues.iter().map(|queue| project(queue.competitor)));
         let messages = Messages::line_up(queues, &mut codes, self.group.log_time(), images);
-        self.group.find(|rows| crate::shared_limits::take_turns(rows, &mut codes))?;
         runners.extend(self.group.find(|rows| workers::restrict(rows, free_workers, &mut codes))?);
         self.group.find(|rows| resources::restrict(rows, views, &mut codes))?;
+        self.group.find(|rows| turns.apply(rows, &runners, &mut codes))?;
+        self.group.find(|rows| crate::shared_limits::take_turns(rows, &mut codes))?;
         let pools = match mutants::on(Mutant::ReservedSlotTaken) {
             true => BTreeMap::new(),
             false if codes.is_empty() => BTreeMap::new(),
@@ -384,6 +424,11 @@ pub(crate) fn of_no_project(command: WorkCommand) -> Request {
         origin: None,
         command: Command::Work(command),
     }
+}
+
+/// Where the page after this one starts; at the first code if this one is not full.
+fn after(page: &[CodeId], count_max: usize) -> CodeId {
+    CodeId(page.last().filter(|_| page.len() == count_max).map_or(0, |last| last.0 + 1))
 }
 
 fn project(competitor: Competitor) -> (u64, Project) {

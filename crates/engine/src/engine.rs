@@ -178,6 +178,7 @@ impl<K: Kv> Engine<K> {
         self.state.allowance = Allowance::FULL;
         step(&mut self.state)?;
         crate::limit::permits::propagate(&mut self.state)?;
+        crate::task::lines::finish(&mut self.state)?;
         self.state.finish();
         // Members detach independently, so a difference between them must show in the chain.
         let written = self.state.rows.take_digest();

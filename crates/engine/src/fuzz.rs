@@ -28,6 +28,7 @@ use crate::tables::garbage::{ProjectGarbage, StoreGarbage};
 use crate::tables::journal::{self, JournalRow};
 use crate::tables::lane::LaneRow;
 use crate::tables::limit::{self, LimitRow, SharedKeyRow};
+use crate::tables::line::{LinesRow, ListRow};
 use crate::tables::log::LogRow;
 use crate::tables::login;
 use crate::tables::message::MessageRow;
@@ -44,6 +45,7 @@ use crate::tables::queue::{QueueRow, StoreOwner};
 use crate::tables::reference::{ReferenceRow, ReferenceUsage};
 use crate::tables::refill;
 use crate::tables::retry::RetryRow;
+use crate::tables::rotation::{KeyTurns, Rotation};
 use crate::tables::route;
 use crate::tables::runner::{RunnerRow, decode_functions, encode_functions};
 use crate::tables::schedule::ScheduleRow;
@@ -62,7 +64,7 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 69;
+const ROW_KINDS: u8 = 73;
 
 /// Above the number of every command of work.
 const SECURITY_KINDS: u8 = 100;
@@ -210,6 +212,10 @@ fn has_one_form(kind: u8, bytes: &[u8]) -> bool {
         66 => same(bytes, StreamRow::decode, StreamRow::encode),
         67 => same(bytes, Chunk::decode, Chunk::encode),
         68 => same(bytes, stream::decode_steps, |names| stream::encode_steps(names)),
+        69 => same(bytes, ListRow::decode, ListRow::encode),
+        70 => same(bytes, LinesRow::decode, LinesRow::encode),
+        71 => same(bytes, Rotation::decode, Rotation::encode),
+        72 => same(bytes, KeyTurns::decode, KeyTurns::encode),
         _ => same(bytes, Timer::decode, Timer::key),
     }
 }

@@ -106,7 +106,8 @@ pub struct Runner {
 }
 
 impl Runner {
-    fn serves(&self, task: &Waiting) -> bool {
+    /// Whether it may take the task, if it has a slot for it.
+    pub fn serves(&self, task: &Waiting) -> bool {
         self.pools.contains(&task.pool)
             && task.only.as_ref().is_none_or(|only| only.contains(&self.id))
     }

@@ -108,7 +108,8 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 71] = [
+pub const OF_FLOW: [&str; 72] = [
+    "keys took turns across functions",
     "native tasks placed",
     "shared slots filled",
     "tasks run apart",
@@ -182,6 +183,17 @@ pub const OF_FLOW: [&str; 71] = [
     "hooks of failed jobs",
 ];
 
+/// What runs show of assigning ahead: the first `AHEAD_CERTAIN` as `CERTAIN`, and the others in a hundred.
+pub const OF_AHEAD: [&str; 6] = [
+    "tasks assigned ahead",
+    "tasks started after waiting on a worker",
+    "tasks returned",
+    "returns repeated after a new assignment",
+    "tasks cancelled while they waited on a worker",
+    "tasks returned by a drain",
+];
+const AHEAD_CERTAIN: usize = 4;
+
 /// What a thousand runs show of egress.
 pub const OF_EGRESS: [&str; 8] = [
     "addresses handed over",
@@ -209,6 +221,7 @@ pub fn missing(all: &Proofs, runs: u64) -> Vec<&'static str> {
     let rare = rare.chain(OF_FLOW.iter().filter(|_| runs >= 100));
     let rare = rare.chain(OF_SECURITY.iter().chain(&OF_PUSH).filter(|_| runs >= 500));
     let rare = rare.chain(OF_EGRESS.iter().filter(|_| runs >= 1_000));
+    let rare = rare.chain(if runs >= 100 { &OF_AHEAD[..] } else { &OF_AHEAD[..AHEAD_CERTAIN] });
     let happened = |name: &str| all.get(name).is_some_and(|times| *times > 0);
     CERTAIN.iter().chain(rare).copied().filter(|name| !happened(name)).collect()
 }

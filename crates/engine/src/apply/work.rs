@@ -27,6 +27,7 @@ use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{number_at, read};
+use crate::task::lines;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -194,7 +195,11 @@ impl State {
     /// Saves a code; one whose tasks could not begin before, and now can, is told of.
     pub fn save_code(&mut self, code: &OpenCode) -> Result<(), Fault> {
         let key = code::startable_key(code.id);
-        let listed = self.rows.show(Table::Index, &key, &mut |_| ())?;
+        let listed = match self.rows.saved::<CodeRow>(&code::key(code.id)) {
+            Some(saved) => saved.may_begin(),
+            None => self.rows.show(Table::Index, &key, &mut |_| ())?,
+        };
+        lines::mark_saved(self, code.id);
         match (listed, code.row.may_begin()) {
             (false, true) => {
                 self.rows.insert(Table::Index, key, Vec::new());
@@ -244,6 +249,7 @@ impl State {
     }
 
     pub fn save_runner(&mut self, id: &RunnerId, row: RunnerRow) {
+        lines::touch_runner(self, id);
         self.save_row(runner::key(id), row);
     }
 
@@ -290,6 +296,9 @@ impl State {
     /// Saves it; of a project whose tasks could not begin before, and now can, is told.
     pub fn save_work_usage(&mut self, project: u64, usage: WorkUsage) {
         let closed = usage.closed.turn(!usage.has_room(), self.now());
+        if usage.closed.is_now() {
+            self.lines.fleets.extend([Some(project), None]);
+        }
         if usage.closed.is_now() && !closed.is_now() {
             self.effects.add(Effect::TasksWaiting);
         }

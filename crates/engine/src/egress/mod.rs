@@ -8,7 +8,7 @@ pub(crate) mod holders;
 pub(crate) mod lookup;
 pub(crate) mod settings;
 
-use bessemer_model::{Effect, EgressCommand, Outcome, ProjectId};
+use bessemer_model::{EgressCommand, Outcome, ProjectId};
 use bessemer_seam::kv::Table;
 
 use crate::egress::lookup::read_registry;
@@ -37,7 +37,7 @@ pub(crate) fn apply(
         EgressCommand::SetMoves(moves) => holders::set_moves(&mut registry, moves)?,
     }
     save(state, &registry);
-    state.effects.add(Effect::TasksWaiting);
+    crate::task::lines::wake_all(state);
     Ok(Outcome::Done)
 }
 

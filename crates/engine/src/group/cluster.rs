@@ -7,7 +7,7 @@
 use bessemer_model::limits::{RUNNER_LEASE_MAX, RUNNER_LEASE_MIN, TIMERS_PER_BATCH_MAX};
 use bessemer_model::rejection::Timed;
 use bessemer_model::{
-    ClusterCommand, ClusterVersion, Effect, LoweredLease, Millis, Outcome, PackageId, StoreId,
+    ClusterCommand, ClusterVersion, LoweredLease, Millis, Outcome, PackageId, StoreId,
 };
 
 use crate::fault::{Fault, Refusal};
@@ -34,6 +34,7 @@ pub(crate) fn apply(state: &mut State, command: ClusterCommand) -> Result<Outcom
     }
     if !had_jobs && state.is_at_least(ClusterVersion::V6) {
         history::upgrade::start(state)?;
+        crate::task::lines::upgrade::start(state)?;
     }
     Ok(Outcome::Done)
 }
@@ -80,7 +81,7 @@ fn change(state: &mut State, command: ClusterCommand) {
         ClusterCommand::Pause { tasks, pushes } => {
             state.core.pause(tasks, pushes);
             if tasks == Some(false) {
-                state.effects.add(Effect::TasksWaiting);
+                crate::task::lines::wake_all(state);
             }
         }
     }

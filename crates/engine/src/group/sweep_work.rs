@@ -63,6 +63,9 @@ pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result
     *left -= leave_pools(state, project)?;
     history::close(state, project)?;
     state.rows.delete(Table::Row, usage::key(project));
+    if state.is_at_least(ClusterVersion::V6) {
+        state.rows.delete(Table::Row, crate::tables::rotation::key(project));
+    }
     Ok(true)
 }
 
@@ -73,7 +76,7 @@ fn leave_pools(state: &mut State, project: u64) -> Result<usize, Fault> {
         let mut row = PoolRow::decode(value)?;
         if row.reserved.remove(&project).is_some() {
             state.rows.put(Table::Row, key.clone(), row.encode());
-            state.effects.add(Effect::TasksWaiting);
+            crate::task::lines::wake_all(state);
         }
     }
     Ok(pools.len())

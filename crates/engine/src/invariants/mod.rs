@@ -10,6 +10,7 @@ mod checker;
 mod function_history;
 mod groups;
 mod limits;
+mod lines;
 mod messages;
 mod projects;
 mod push;
@@ -45,6 +46,7 @@ pub enum Rule {
     Push,
     Tasks,
     TaskKeys,
+    Lines,
     UniqueTasks,
     TaskGroups,
     TasksByMessage,
@@ -91,6 +93,9 @@ pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
     subscriptions::check(&mut checker);
     tasks::check(&mut checker, &projects);
     task_keys::check(&mut checker);
+    if group.cluster.version >= ClusterVersion::V6 {
+        lines::check(&mut checker, view);
+    }
     limits::check(&mut checker, &projects);
     let has_jobs = group.cluster.version >= ClusterVersion::V6 && !group.adopts_history;
     function_history::check(&mut checker, &projects, has_jobs);
@@ -115,6 +120,9 @@ fn rule_of_derived(rows: &Rows, table: Table, key: &[u8]) -> Option<Rule> {
             [b'A' | b'W' | b'O' | b'Y' | b'F' | b'G' | b'[' | b']' | b'}' | b'~', ..],
         ) => Rule::Tasks,
         (Table::Row, [b'R' | b'<', ..]) | (Table::Index, [b'B' | b'N', ..]) => Rule::TaskKeys,
+        (Table::Row, [b'!', b'c' | b'p' | b'k' | b'r', ..]) | (Table::Index, [b'!', ..]) => {
+            Rule::Lines
+        }
         (Table::Row, [b'=' | b'+', ..]) => Rule::UniqueTasks,
         (Table::Row, [b'_', ..]) if !is_deleted(rows, number_at(key, 1).ok()?) => Rule::UniqueTasks,
         (Table::Row, [b'A', ..]) if key.get(9) == Some(&b'h') => Rule::Deployments,

@@ -1,6 +1,6 @@
 //! Delete pool: nothing is set for it any more. Its runners go on, and so do its tasks.
 
-use bessemer_model::{Effect, Outcome, PoolName, Rejection};
+use bessemer_model::{Outcome, PoolName, Rejection};
 use bessemer_seam::kv::Table;
 
 use crate::fault::Refusal;
@@ -22,7 +22,7 @@ fn check(state: &State, pool: &PoolName) -> Result<(), Refusal> {
 
 fn change(state: &mut State, pool: &PoolName) {
     state.rows.delete(Table::Row, pool::key(pool));
-    state.effects.add(Effect::TasksWaiting);
+    crate::task::lines::wake_all(state);
 }
 
 fn tell() -> Outcome {

@@ -9,7 +9,7 @@ use bessemer_model::limits::{
 };
 use bessemer_model::rejection::{Counted, Quotum, Timed};
 use bessemer_model::work::PoolSettings;
-use bessemer_model::{Effect, Outcome, PoolName, ProjectId, Rejection};
+use bessemer_model::{Outcome, PoolName, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 
 use crate::apply::work::check_pool;
@@ -100,7 +100,7 @@ fn lasting(state: &State, pool: &PoolName) -> Result<u64, Fault> {
 fn change(state: &mut State, pool: &PoolName, row: &PoolRow) {
     state.save_pool(pool, row);
     // What was kept may be anybody's now.
-    state.effects.add(Effect::TasksWaiting);
+    crate::task::lines::wake_all(state);
 }
 
 fn tell() -> Outcome {

@@ -1,7 +1,8 @@
 //! Refill: the entry that frees a slot or queues a task also makes the assignments that follow.
 //!
-//! Tasks are taken in the order of the crate `placement`. One that needs the placer's judgement is
-//! deferred: its project, and every runner that could take it, get no more in this entry.
+//! Tasks are taken in the order of the crate `placement`, which `order.rs` reads from an index. One
+//! that needs the placer's judgement is deferred: its project, and every runner that could take it,
+//! get no more in this entry.
 //! Invariants: `assign::one` checks each assignment; no task passes a deferred one for a slot or a
 //! limit; `Effect::TasksWaiting` stays whenever the placer may find more.
 
@@ -9,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_model::limits::{PLACES_COUNT_MAX, RUNNER_LEASE, RUNNER_MARGIN};
+use bessemer_model::work::cost::FUNCTION_LIMITS_MAX;
 use bessemer_model::work::{Assignment, ImageFit, Priority, Requirements};
 use bessemer_model::{
     ClusterVersion, CodeId, Effect, Millis, NodeId, Outcome, PoolName, RunnerId, TaskId, smoke,
@@ -23,16 +25,18 @@ use crate::pool::standing::Pools;
 use crate::queue::lookup::{ReadyQueue, ready_queues};
 use crate::runner::{assign, worker};
 use crate::state::State;
+use crate::tables::line::{Fleet, fleet_of};
 use crate::tables::runner::{self, RunnerRow};
-use crate::tables::{code, end_of, number_at, refill};
+use crate::tables::usage::WorkUsage;
+use crate::tables::{code, end_of, refill};
 use crate::task::batch::FOLLOWERS_PER_COMMAND_MAX;
-use crate::task::lookup::{Competitor, WaitingTask, startable_code, unavailable_nodes};
+use crate::task::lines;
+use crate::task::lookup::{Competitor, WaitingTask, unavailable_nodes};
 
-mod shared_limits;
+mod order;
+mod replay;
 
 // Every node does this work, so beyond these bounds the placer's extra entry is cheaper.
-/// Code packages with startable tasks.
-const CODES_MAX: usize = 64;
 /// Queues with a worker.
 const QUEUES_MAX: usize = 64;
 /// The workers of one project; for deployed code, all runners and workers.
@@ -43,20 +47,28 @@ const ASSIGNMENTS_MAX: usize = 4 * PLACES_COUNT_MAX;
 const STEPS_MAX: usize = 2_048;
 /// Tasks of one priority and pool that are read with one scan.
 const READ_AHEAD_MAX: usize = 32;
+/// The shared limits whose turns are compared for one start.
+const LIMITS_COMPARED_MAX: usize = 2 * FUNCTION_LIMITS_MAX;
 /// As in `placement`, but part of the rules of cluster version 4.
 const PROMOTED_AFTER: Millis = Millis::from_secs(300);
 
 pub(crate) fn enable(state: &mut State, unavailable: &[NodeId]) -> Outcome {
     state.rows.put(Table::Row, refill::KEY, refill::encode(unavailable));
-    state.effects.add(Effect::TasksWaiting);
+    lines::wake_all(state);
     Outcome::Done
 }
 
 /// Call it after an entry's last command. Returns the assignments, each with its attempt.
 pub(crate) fn run(state: &mut State) -> Result<Vec<(Assignment, u32)>, Fault> {
-    if !state.effects.has(&Effect::TasksWaiting) || state.core.cluster.tasks_paused {
-        return Ok(Vec::new());
-    }
+    let may_start = state.effects.has(&Effect::TasksWaiting) && !state.core.cluster.tasks_paused;
+    let assigned = if may_start { run_round(state)? } else { Vec::new() };
+    lines::finish(state)?;
+    Ok(assigned)
+}
+
+fn run_round(state: &mut State) -> Result<Vec<(Assignment, u32)>, Fault> {
+    lines::sync(state)?;
+    let is_indexed = state.is_at_least(ClusterVersion::V6) && lines::upgrade::proceed(state)?;
     let Some(mut nodes) = unavailable_nodes(&state.rows)? else { return Ok(Vec::new()) };
     if mutants::on(Mutant::RefillOfUnavailableNode) {
         nodes.clear();
@@ -67,8 +79,11 @@ pub(crate) fn run(state: &mut State) -> Result<Vec<(Assignment, u32)>, Fault> {
     }
     let unavailable = nodes.into_iter().map(RunnerId::of_node).collect();
     let mut round = Round { unavailable, ..Round::default() };
-    match round.fill(state) {
-        Ok(()) if !round.needs_placer => state.effects.remove(&Effect::TasksWaiting),
+    match if is_indexed { order::fill(&mut round, state) } else { round.fill_by_codes(state) } {
+        // A start can open a line that the round has not seen, as when it ends a claim on a limit.
+        Ok(()) if !round.needs_placer && !lines::sync(state)? => {
+            state.effects.remove(&Effect::TasksWaiting);
+        }
         Ok(()) | Err(Stop::AtBound) => {}
         Err(Stop::Fault(fault)) => return Err(fault),
     }
@@ -108,38 +123,33 @@ fn within(count: usize, count_max: usize) -> Result<(), Stop> {
     if count <= count_max { Ok(()) } else { Err(Stop::AtBound) }
 }
 
-/// The workers of the project with this number, or the cluster's runners.
-type Fleet = Option<u64>;
-
-fn fleet_of(code: &OpenCode) -> Fleet {
-    code.row.on_workers.then_some(code.row.project)
+/// The project's slots by its weight.
+fn load_of(project: u64, usage: &WorkUsage) -> u64 {
+    let project = Competitor::new(project, usage);
+    (project.running << 20) / u64::from(project.weight.max(1))
 }
 
-/// A runner that had a vacancy when the round started.
+/// The priority with which a task competes that has waited since `since`.
+fn promoted(priority: Priority, since: Millis, now: Millis) -> u64 {
+    let promotions = now.0.saturating_sub(since.0) / PROMOTED_AFTER.0;
+    (priority as u64 + promotions).min(Priority::High as u64)
+}
+
+/// A runner that had a vacancy when the round started, or could take tasks ahead.
 struct Candidate {
     id: RunnerId,
     row: RunnerRow,
     /// A deferred task could use it.
     is_deferred: bool,
+    /// It has no free place, and its next task cannot be assigned ahead. No other may pass that.
+    is_full: bool,
 }
 
-/// A code package with its first tasks of each priority and pool.
-struct Line {
-    code: OpenCode,
-    /// Those of one priority and pool are adjacent, and in their order.
-    tasks: Vec<WaitingTask>,
-}
-
-impl Line {
-    /// The first task of each priority and pool, with its index.
-    fn heads(&self) -> impl Iterator<Item = (usize, &WaitingTask)> {
-        let tasks = self.tasks.iter().enumerate();
-        tasks.filter(|(at, task)| *at == 0 || !in_one_list(&self.tasks[at - 1], task))
+impl Candidate {
+    /// Whether it has no free place, but may get a task ahead.
+    fn takes_ahead(&self) -> bool {
+        !self.is_full && !self.row.has_vacancy() && self.row.may_take_ahead()
     }
-}
-
-fn in_one_list(one: &WaitingTask, other: &WaitingTask) -> bool {
-    one.priority == other.priority && one.pool == other.pool
 }
 
 #[derive(Default)]
@@ -148,12 +158,15 @@ struct Round {
     /// Those whose runners were read.
     fleets: BTreeSet<Fleet>,
     runners: Vec<Candidate>,
+    /// The runners of those fleets that are no candidates.
+    others: Vec<(RunnerId, RunnerRow)>,
     /// Some live runner has containers or stacks. Below cluster version 6, a task with an image
     /// runs on a host unless this is so.
     has_images: bool,
     /// Pools with a vacancy on a runner that is unavailable or silent.
     degraded_pools: BTreeSet<PoolName>,
-    lines: Vec<Line>,
+    /// Only for `replay.rs`, as is the next field.
+    lines: Vec<replay::Line>,
     /// Slots by weight, of the project of each line.
     loads: BTreeMap<u64, u64>,
     deferred_projects: BTreeSet<u64>,
@@ -166,43 +179,16 @@ struct Round {
 }
 
 impl Round {
-    fn fill(&mut self, state: &mut State) -> Result<(), Stop> {
-        let codes = state.rows.list(Table::Index, b"A", &end_of(b"A"), CODES_MAX + 1)?;
-        within(codes.len(), CODES_MAX)?;
-        for (key, _) in codes {
-            self.read_line(state, CodeId(number_at(&key, 1)?), None)?;
-        }
-        self.defer_queues(state)?;
-        let is_v5 = state.is_at_least(ClusterVersion::V5);
-        let assignments_max = if is_v5 { ASSIGNMENTS_MAX } else { PLACES_COUNT_MAX };
-        while let Some(first) = self.first(state.now()) {
-            let (index, head) = self.take_turn(state, first)?;
-            within(self.assigned.len() + 1, assignments_max)?;
-            within(self.followers + 1, FOLLOWERS_PER_COMMAND_MAX)?;
-            let mut line = self.lines.swap_remove(index);
-            let task = line.tasks.remove(head);
-            let takers = self.takers(state, &line.code, &task.pool)?;
-            if let Some(taker) = self.choose(state, &line.code, &task, &takers)?
-                && self.assign(state, task.id, taker)?
-            {
-                let has_next = line.tasks.get(head).is_some_and(|next| in_one_list(next, &task));
-                // The next task that was read may be one without a key, whose turn comes later.
-                let is_stale =
-                    line.code.row.flow.waiting > 0 && state.is_at_least(ClusterVersion::V5);
-                self.read_line(state, line.code.id, (has_next && !is_stale).then_some(line.tasks))?;
-                self.follow_limit(state, &line.code)?;
-            } else {
-                line.tasks.retain(|other| !in_one_list(other, &task));
-                self.defer(&line.code, &takers);
-                self.lines.push(line);
-            }
-        }
-        Ok(())
-    }
-
     fn spend(&mut self, steps: usize) -> Result<(), Stop> {
         self.steps += steps;
         within(self.steps, STEPS_MAX)
+    }
+
+    /// Call it before each assignment.
+    fn check_bounds(&self, state: &State) -> Result<(), Stop> {
+        let is_v5 = state.is_at_least(ClusterVersion::V5);
+        within(self.assigned.len() + 1, if is_v5 { ASSIGNMENTS_MAX } else { PLACES_COUNT_MAX })?;
+        within(self.followers + 1, FOLLOWERS_PER_COMMAND_MAX)
     }
 
     /// Reads the code package, and the runners of its fleet unless they are known.
@@ -213,13 +199,14 @@ impl Round {
         if code.row.name.as_str() == smoke::CODE {
             return Err(Stop::AtBound);
         }
-        if self.fleets.insert(fleet_of(&code)) {
-            self.read_fleet(state, fleet_of(&code))?;
-        }
+        self.read_fleet(state, fleet_of(&code.row))?;
         Ok(code)
     }
 
     fn read_fleet(&mut self, state: &mut State, fleet: Fleet) -> Result<(), Stop> {
+        if !self.fleets.insert(fleet) {
+            return Ok(());
+        }
         let prefix = fleet.map_or(RunnerId::new(""), |project| RunnerId::of_worker(project, ""));
         let prefix = runner::key(&prefix);
         let rows = state.rows.list(Table::Row, &prefix, &end_of(&prefix), RUNNERS_MAX + 1)?;
@@ -230,89 +217,47 @@ impl Round {
             let id = RunnerId::new(&*String::from_utf8_lossy(&key[1..]));
             let known = row.capabilities.as_ref().filter(|_| !row.lost);
             self.has_images |= known.is_some_and(|it| it.containers || !it.stacks.is_empty());
-            if row.worker().map(|it| it.project) != fleet || !row.has_vacancy() {
+            if row.worker().map(|it| it.project) != fleet {
+                continue;
+            }
+            if !row.has_vacancy() && !row.may_take_ahead() {
+                self.others.push((id, row));
                 continue;
             }
             let lease = row.joined_at.map(|at| at..=at.after(RUNNER_LEASE).after(RUNNER_MARGIN));
             if lease.is_some_and(|it| it.contains(&state.now())) && !self.unavailable.contains(&id)
             {
-                self.runners.push(Candidate { id, row, is_deferred: false });
+                self.runners.push(Candidate { id, row, is_deferred: false, is_full: false });
             } else {
                 // Log time can jump, and the leader may know more by now.
-                self.needs_placer = true;
+                self.needs_placer |= row.has_vacancy();
                 self.degraded_pools.extend(row.only_pool().cloned());
+                self.others.push((id, row));
             }
         }
         Ok(())
     }
 
-    /// The runners of the code package's fleet that have a vacancy, with their indexes.
-    fn vacant(&self, code: &OpenCode) -> impl Iterator<Item = (usize, &Candidate)> {
-        let fleet = fleet_of(code);
-        self.runners.iter().enumerate().filter(move |(_, it)| {
-            it.row.worker().map(|worker| worker.project) == fleet && it.row.has_vacancy()
+    /// Whether the runner at this index may get another task.
+    fn is_vacant(&self, index: usize) -> bool {
+        self.runners[index].row.has_vacancy() || self.runners[index].takes_ahead()
+    }
+
+    /// The fleet's runners that have a vacancy, with their indexes.
+    fn vacant(&self, fleet: Fleet) -> impl Iterator<Item = (usize, &Candidate)> {
+        self.runners.iter().enumerate().filter(move |(index, it)| {
+            it.row.worker().map(|worker| worker.project) == fleet && self.is_vacant(*index)
         })
     }
 
-    /// The line's likely share of the vacancies. With keys, each start changes the order.
-    fn read_ahead(&self, code: &OpenCode) -> usize {
-        if self.assigned.is_empty() || code.row.flow.waiting > 0 {
-            return 1;
-        }
-        let vacancies = self.vacant(code).map(|(_, Candidate { row, .. })| {
-            let free = row.slots.saturating_sub(row.used()) as usize;
-            row.shared.vacancies() as usize + free * row.threads().max(1) as usize
-        });
-        (vacancies.sum::<usize>() / (self.lines.len() + 1)).clamp(1, READ_AHEAD_MAX)
-    }
-
-    /// `known` are the tasks that were read ahead, if they still include every head.
-    fn read_line(
-        &mut self,
-        state: &mut State,
-        id: CodeId,
-        known: Option<Vec<WaitingTask>>,
-    ) -> Result<(), Stop> {
-        let code = self.open(state, id)?;
-        let usage = state.work_usage(code.row.project)?;
-        let project = Competitor::new(code.row.project, &usage);
-        let load = (project.running << 20) / u64::from(project.weight.max(1));
-        self.loads.insert(project.number, load);
-        if !code.row.may_begin() || !usage.may_start() {
-            return Ok(());
-        }
-        if let Some(tasks) = known {
-            self.lines.push(Line { code, tasks });
-            return Ok(());
-        }
-        let pools: BTreeSet<PoolName> =
-            self.vacant(&code).flat_map(|(_, it)| &it.row.pools).cloned().collect();
-        if pools.is_empty() {
-            return Ok(());
-        }
-        self.spend(pools.len() * Priority::ALL.len())?;
-        let count = self.read_ahead(&code);
-        let tasks =
-            startable_code(&state.rows, (id, &code.row), count, &pools, &|_, _, _, _| Ok(false))?
-                .tasks;
-        self.spend(tasks.len())?;
-        // Placement ranks a task that has long lacked resources by rules of its own.
-        for task in tasks.iter().filter(|task| !task.resources.is_empty() && code.row.running == 0)
-        {
-            if task.in_line_since.after(PROMOTED_AFTER) <= state.now() {
-                let takers = self.takers(state, &code, &task.pool)?;
-                self.defer(&code, &takers);
-            }
-        }
-        self.lines.push(Line { code, tasks });
-        Ok(())
-    }
-
     /// Only the placer turns messages into tasks.
-    fn defer_queues(&mut self, state: &mut State) -> Result<(), Stop> {
-        let count_max = if self.lines.is_empty() { 0 } else { QUEUES_MAX };
+    fn defer_queues(&mut self, state: &mut State, has_tasks: bool) -> Result<(), Stop> {
+        let count_max = if has_tasks { QUEUES_MAX } else { 0 };
         let count = state.rows.list(Table::Index, b"q", &end_of(b"q"), count_max + 1)?.len();
         within(count, count_max)?;
+        if count == 0 {
+            return Ok(());
+        }
         for queue in triggered_queues(state)? {
             if queue.fills_until(state.now()).is_some() {
                 self.needs_placer = true;
@@ -325,19 +270,6 @@ impl Round {
         Ok(())
     }
 
-    /// The task that goes first, by the index of its line and its index there.
-    fn first(&self, now: Millis) -> Option<(usize, usize)> {
-        let ranked = self.lines.iter().enumerate().flat_map(|(index, line)| {
-            let load = self.loads[&line.code.row.project];
-            line.heads().map(move |(head, task)| {
-                let promotions = now.0.saturating_sub(task.in_line_since.0) / PROMOTED_AFTER.0;
-                let priority = (task.priority as u64 + promotions).min(Priority::High as u64);
-                (Reverse(priority), load, task.in_line_since, task.id, (index, head))
-            })
-        });
-        ranked.min().map(|(.., found)| found)
-    }
-
     /// The indexes of the runners with a vacancy that serve the code package and the pool.
     fn takers(
         &mut self,
@@ -346,7 +278,8 @@ impl Round {
         pool: &PoolName,
     ) -> Result<Vec<usize>, Stop> {
         let (mut takers, mut steps) = (Vec::new(), 1);
-        for (index, it) in self.vacant(code).filter(|(_, it)| it.row.pools.contains(pool)) {
+        let vacant = self.vacant(fleet_of(&code.row));
+        for (index, it) in vacant.filter(|(_, it)| it.row.pools.contains(pool)) {
             steps += 1;
             takers.extend(worker::admit(state, &it.id, &it.row, &code.row)?.then_some(index));
         }
@@ -356,6 +289,11 @@ impl Round {
 
     fn defer(&mut self, code: &OpenCode, takers: &[usize]) {
         for index in takers {
+            // The placer assigns nothing ahead.
+            if !self.runners[*index].row.has_vacancy() {
+                self.runners[*index].is_full = true;
+                continue;
+            }
             self.runners[*index].is_deferred = true;
             self.deferred_projects.insert(code.row.project);
             self.needs_placer = true;
@@ -405,13 +343,18 @@ impl Round {
             let is_warm = keeps_warm && code.row.recent.has(&it.id, task.revision, state.now());
             Some((is_new, vacancy(&it.row, task, is_warm, may_open)?, Reverse(*index)))
         });
-        Ok(ranked.max().map(|(.., Reverse(index))| index))
+        let least_busy = || {
+            let busy = takers.iter().zip(all()).filter(|(_, it)| it.takes_ahead());
+            busy.min_by_key(|(_, it)| it.row.load_ahead()).map(|(index, _)| *index)
+        };
+        Ok(ranked.max().map(|(.., Reverse(index))| index).or_else(least_busy))
     }
 
     fn assign(&mut self, state: &mut State, task: TaskId, taker: usize) -> Result<bool, Fault> {
         let Candidate { id, row, .. } = &mut self.runners[taker];
         let one = Assignment { task, runner: id.clone(), incarnation: row.incarnation, slot: None };
-        let Some(made) = assign::one(state, &mut self.pools, &one)? else { return Ok(false) };
+        let make = if row.has_vacancy() { assign::one } else { assign::ahead };
+        let Some(made) = make(state, &mut self.pools, &one)? else { return Ok(false) };
         *row = state.find_runner(id)?.expect("it has just got a task");
         self.assigned.push((one, made.attempt));
         self.followers += made.followers;

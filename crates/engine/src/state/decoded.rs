@@ -20,6 +20,7 @@ use crate::tables::function_history::FunctionRow;
 use crate::tables::limit::LimitRow;
 use crate::tables::project::ProjectRow;
 use crate::tables::queue::QueueRow;
+use crate::tables::rotation::Rotation;
 use crate::tables::runner::RunnerRow;
 use crate::tables::stats::{self, CodeStatsRow};
 use crate::tables::task::TaskRow;
@@ -56,6 +57,7 @@ rows! {
     LimitRow: LimitRow::encode, LimitRow::decode;
     ProjectRow: ProjectRow::encode, ProjectRow::decode;
     QueueRow: QueueRow::encode, QueueRow::decode;
+    Rotation: Rotation::encode, Rotation::decode;
     RunnerRow: RunnerRow::encode, RunnerRow::decode;
     TaskRow: TaskRow::encode, TaskRow::decode;
     TaskTotals: stats::encode_usage, stats::decode_usage;

@@ -84,6 +84,7 @@ pub(crate) struct State {
     /// Functions, each with a key or else an empty one, that have not seen a change of their shared
     /// limit yet. Empty between requests.
     pub stale_limits: BTreeSet<(bessemer_model::CodeId, Box<str>)>,
+    pub lines: crate::task::lines::Changes,
     /// By their bytes. Every task reads its revision several times.
     pub revisions: Memo<Arc<RevisionRow>>,
     /// By the function's name.
@@ -170,6 +171,7 @@ impl State {
             due_groups: BTreeSet::new(),
             resized: BTreeSet::new(),
             stale_limits: BTreeSet::new(),
+            lines: Default::default(),
             revisions: Memo::default(),
             function_ids: Memo::default(),
             project_ids: ProjectIds::default(),

@@ -30,9 +30,9 @@ pub(crate) struct CodeFlow {
     pub limited: u64,
     /// The number of keys in each size class.
     pub class_sizes: Vec<u32>,
-    /// The last turn that was given out. Never decreases.
+    /// Counts the turns that were given out, and was their number before cluster version 6.
     last_turn: u64,
-    /// Tasks without a key take turns as if they shared one. Ascending by turn.
+    /// Tasks without a key take turns as if they shared one. The latest start is last.
     unkeyed_turns: Vec<(Priority, PoolName, u64)>,
 }
 
@@ -48,7 +48,6 @@ impl CodeFlow {
         self.class_sizes.iter().copied().map(u64::from).sum()
     }
 
-    /// A turn after all others.
     pub fn next_turn(&mut self) -> u64 {
         self.last_turn += 1;
         self.last_turn
@@ -59,16 +58,13 @@ impl CodeFlow {
         found.map_or(0, |(.., turn)| *turn)
     }
 
-    /// Moves the tasks without a key behind all keys that wait.
-    pub fn end_unkeyed_turn(&mut self, priority: Priority, pool: &PoolName) {
-        if self.waiting == 0 {
-            return self.unkeyed_turns.clear();
-        }
+    /// Gives the tasks without a key a later turn. `None` means that no key waits.
+    pub fn move_unkeyed_turn(&mut self, priority: Priority, pool: &PoolName, turn: Option<u64>) {
+        let Some(turn) = turn else { return self.unkeyed_turns.clear() };
         self.unkeyed_turns.retain(|it| (it.0, &it.1) != (priority, pool));
         if self.unkeyed_turns.len() == UNKEYED_TURNS_MAX {
             self.unkeyed_turns.remove(0);
         }
-        let turn = self.next_turn();
         self.unkeyed_turns.push((priority, pool.clone(), turn));
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Callers save the code.
 //! Invariants: a task holds a permit exactly while a runner holds it; a key at a limit has no
-//! turn, so it hides no other key from the placer; a start moves its queue behind all others.
+//! turn, so it hides no other key from the placer; a start moves its queue behind all others
+//! (`rotation.rs`).
 
 use bessemer_model::limits::{TASK_KEY_BYTES_MAX, TASK_KEY_QUEUES_MAX};
 use bessemer_model::{CodeId, Effect, Millis, Rejection, TaskId};
@@ -19,6 +20,7 @@ use crate::tables::task::TaskRow;
 use crate::tables::task_key::{self, KeyLimit, KeyQueue, KeyRow, entry};
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, number_at};
+use crate::task::rotation::{self, Owner, end_turn};
 
 /// Why a task stops waiting.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -89,7 +91,7 @@ pub(crate) fn dequeue(
 ) -> Result<Millis, Fault> {
     if task.flow.key.is_empty() {
         if exit != Exit::Removed {
-            code.row.flow.end_unkeyed_turn(task.priority, &task.pool);
+            rotation::end_unkeyed_turn(state, code, task)?;
         }
         return Ok(Millis::ZERO);
     }
@@ -186,12 +188,13 @@ impl<'a> OpenKey<'a> {
         let prefix = task_key::queue(self.code, self.name, task.priority, &task.pool);
         state.rows.delete(Table::Index, entry(&prefix, id.0));
         self.row.waiting = self.row.waiting.checked_sub(1).expect("a waiting task is counted");
+        let owner = Owner { project: task.project, code: self.code, name: self.name };
         let queues = &mut self.row.queues;
         let Some(index) = queues.iter().position(|it| it.is(task.priority, &task.pool)) else {
             return Ok(());
         };
         if exit != Exit::Removed {
-            end_turn(state, self.code, &mut queues[index]);
+            end_turn(state, owner, &mut queues[index], true)?;
         }
         if queues[index].first != id {
             return Ok(());
@@ -203,7 +206,7 @@ impl<'a> OpenKey<'a> {
             return Ok(());
         }
         let was_full = queues.len() == TASK_KEY_QUEUES_MAX;
-        end_turn(state, self.code, &mut queues.remove(index));
+        end_turn(state, owner, &mut queues.remove(index), false)?;
         if was_full { self.list_another_queue(state) } else { Ok(()) }
     }
 
@@ -232,6 +235,7 @@ impl<'a> OpenKey<'a> {
     fn save(mut self, state: &mut State, code: &mut OpenCode) -> Result<Millis, Fault> {
         assert_eq!(self.row.waiting == 0, self.row.queues.is_empty(), "tasks wait in queues");
         let shared = shared_keys::follow(state, code, self.name, &mut self.row)?;
+        let owner = Owner { project: code.row.project, code: self.code, name: self.name };
         let (flow, now) = (&mut code.row.flow, state.now());
         let own = self.row.limit(&flow.limits, now).filter(|_| self.row.waiting > 0);
         let batching = code.row.window.map(|it| it.batching).filter(|_| self.row.waiting > 0);
@@ -248,11 +252,9 @@ impl<'a> OpenKey<'a> {
         self.row.backoff = self.row.backoff.at(now);
         for queue in &mut self.row.queues {
             if limit.is_some() {
-                end_turn(state, self.code, queue);
+                end_turn(state, owner, queue, false)?;
             } else if queue.turn.is_none() {
-                let turn = *queue.turn.insert(flow.next_turn());
-                let turns = task_key::turns(self.code, queue.priority, &queue.pool);
-                state.rows.insert(Table::Index, entry(&turns, turn), self.name.into());
+                rotation::give_turn(state, owner, flow, queue)?;
             }
         }
         if self.row.closed.is_now() && limit.is_none() {
@@ -310,13 +312,6 @@ impl<'a> OpenKey<'a> {
             state.rows.insert(Table::Row, key, self.name.into());
         }
         Ok(())
-    }
-}
-
-fn end_turn(state: &mut State, code: CodeId, queue: &mut KeyQueue) {
-    if let Some(turn) = queue.turn.take() {
-        let turns = task_key::turns(code, queue.priority, &queue.pool);
-        state.rows.delete(Table::Index, entry(&turns, turn));
     }
 }
 

@@ -1,12 +1,13 @@
 //! Lookups of the waiting tasks that could start, which refill and the placer both use.
 
+pub(crate) mod lines;
 pub(crate) mod turns;
 
 use std::cell::RefCell;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_model::work::{Priority, Resources, Sharing};
+use bessemer_model::work::{CodeSettings, Priority, Resources, Sharing};
 use bessemer_model::{CodeId, Millis, NodeId, PoolName, RunnerId, TaskId, smoke};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -62,12 +63,52 @@ pub struct WaitingTask {
     pub resources: Resources,
     /// Where keys take turns, the tasks of a priority and pool trade these to express their order.
     pub in_line_since: Millis,
+    /// Its own `in_line_since`.
+    pub waits_since: Millis,
+    /// Set if it has a key.
+    pub turn: Option<Turn>,
     /// The runner of its last attempt, if that was lost.
     pub before: Option<RunnerId>,
     /// The only runner that may take it: set for the tasks of `doctor --smoke`.
     pub runner: Option<RunnerId>,
     /// `None` if it runs alone.
     pub sharing: Option<Sharing>,
+}
+
+/// A task's place among those with keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Turn {
+    /// The turn of its key.
+    pub number: u64,
+    /// Tasks of that key and code package that are before it.
+    pub behind: usize,
+}
+
+impl WaitingTask {
+    /// `task` has its code's move applied. `settings` are those of `revision`.
+    pub(crate) fn new(
+        id: TaskId,
+        task: TaskRow,
+        revision: u32,
+        settings: &CodeSettings,
+    ) -> WaitingTask {
+        let sharing = Sharing::of(task.project, (task.code, revision), settings, &task.pool);
+        let (sharing, program) = (sharing.filter(|_| task.may_share()), &settings.program);
+        let TaskRow { priority, pool, in_line_since, mut attempts, resources, .. } = task;
+        WaitingTask {
+            id,
+            revision,
+            sharing,
+            priority,
+            pool,
+            in_line_since,
+            waits_since: in_line_since,
+            turn: None,
+            before: attempts.pop().filter(|it| it.lost.is_some()).map(|it| it.holder.runner),
+            runner: None,
+            resources: if program.has_newer_resources() { program.resources() } else { resources },
+        }
+    }
 }
 
 /// The nodes of the newest `EnableRefill`; `None` before the first.
@@ -96,16 +137,6 @@ pub(crate) fn startable_code(
     let usage = usage.unwrap_or_default();
     let project = Competitor::new(row.project, &usage);
     let revisions = RefCell::new(BTreeMap::new());
-    let needs = |revision, pool: &PoolName| {
-        let mut revisions = revisions.borrow_mut();
-        let settings = match revisions.entry(revision) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(settings_of(view, id, revision)?),
-        };
-        let program = &settings.program;
-        let resources = program.has_newer_resources().then(|| program.resources());
-        Ok::<_, Fault>((Sharing::of(row.project, (id, revision), settings, pool), resources))
-    };
     let is_pinned = row.name.as_str() == smoke::CODE && is_smoke(view, row.project)?;
     // The tasks for busy runners must not hide the others.
     let tasks_max = if is_pinned { BLOCKED_TASKS_MAX } else { tasks_max };
@@ -115,21 +146,12 @@ pub(crate) fn startable_code(
         apply_move(&mut row);
         let runner = is_pinned.then(|| RunnerId::new(&*row.label));
         let revision = to_run(row.revision)?;
-        let (sharing, of_revision) = needs(revision, &row.pool)?;
-        let sharing = sharing.filter(|_| row.may_share());
-        let TaskRow { priority, pool, in_line_since, mut attempts, resources, .. } = row;
-        let before = attempts.pop().filter(|it| it.lost.is_some()).map(|it| it.holder.runner);
-        Ok::<_, Fault>(WaitingTask {
-            id: task,
-            revision,
-            sharing,
-            priority,
-            pool,
-            in_line_since,
-            before,
-            runner,
-            resources: of_revision.unwrap_or(resources),
-        })
+        let mut revisions = revisions.borrow_mut();
+        let settings = match revisions.entry(revision) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(settings_of(view, id, revision)?),
+        };
+        Ok::<_, Fault>(WaitingTask { runner, ..WaitingTask::new(task, row, revision, settings) })
     };
     let (mut tasks, mut allowed) = (Vec::new(), Vec::new());
     for pool in pools {

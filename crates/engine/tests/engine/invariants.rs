@@ -17,7 +17,7 @@ const CREATE: &str = "code job | join a 4 | put w worker=job | post w a b | work
     call job a ref=r once=o | ref-cancel r | ref-put r a | ref-part s p x | signal t2 go a";
 
 /// Key prefixes of rows that other rows account for.
-const DERIVED: [(Table, &[&str], Rule); 17] = [
+const DERIVED: [(Table, &[&str], Rule); 19] = [
     (Table::Row, &["S"], Rule::Queues),
     (Table::Index, &["q", "j"], Rule::Queues),
     (Table::Index, &["R", "l"], Rule::MessageIndexes),
@@ -28,6 +28,8 @@ const DERIVED: [(Table, &[&str], Rule); 17] = [
     (Table::Index, &["A", "W", "O", "Y", "[", "]"], Rule::Tasks),
     (Table::Row, &["R"], Rule::TaskKeys),
     (Table::Index, &["B", "N"], Rule::TaskKeys),
+    (Table::Row, &["!c", "!k"], Rule::Lines),
+    (Table::Index, &["!"], Rule::Lines),
     (Table::Row, &["=", "+"], Rule::UniqueTasks),
     (Table::Index, &["%"], Rule::References),
     (Table::Row, &["*n"], Rule::Steps),

@@ -120,7 +120,9 @@ fn no_transcript_leaves_a_row_of_a_deleted_project() {
             let dump = world.engine.kv().dump();
             let indexed =
                 dump.iter().any(|(table, key, _)| *table == Table::Index && key[0] == b'@');
-            if indexed || kinds.any(|(kind, _)| !SHARED.contains(&kind)) {
+            // Of the rows under `!`, only that of refill belongs to no project.
+            let has_lines = dump.iter().any(|(_, key, _)| key[0] == b'!' && key.len() > 1);
+            if indexed || has_lines || kinds.any(|(kind, _)| !SHARED.contains(&kind)) {
                 leaks.push(format!("{}, story {number}: {rows}", path.display()));
             }
         }

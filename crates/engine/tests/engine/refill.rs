@@ -130,9 +130,9 @@ fn a_warm_runner_is_preferred_unless_it_gave_the_task_back() {
 
 #[test]
 fn an_image_does_not_fall_back_to_a_host() {
-    let steps = [("submit f a b", "t1@a"), ("host b 1", "placer")];
+    let steps = [("submit f a b", "t1@a"), ("host b 1", "")];
     expect(&mut world("code f image=app | engine a 1"), &steps);
-    expect(&mut world("code f image=app | host b 1"), &[("submit f a", "placer")]);
+    expect(&mut world("code f image=app | host b 1 | engine a 1"), &[("submit f a", "placer")]);
 }
 
 #[test]
@@ -177,5 +177,5 @@ fn a_shared_slot_is_refilled_until_an_earlier_task_needs_all_of_it() {
 #[test]
 fn native_code_refills_only_a_runner_of_its_architecture() {
     expect(&mut world("code f cpu=aarch64 | aarch64 a 1"), &[("submit f x", "t1@a")]);
-    expect(&mut world("code f cpu=aarch64 | x86_64 a 1"), &[("submit f x", "placer")]);
+    expect(&mut world("code f cpu=aarch64 | x86_64 a 1"), &[("submit f x", "")]);
 }

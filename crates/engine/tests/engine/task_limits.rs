@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_engine::read_keys;
 use bessemer_engine::read_work::{self, Page, TaskView};
-use bessemer_engine::{read_keys, read_waiting};
 use bessemer_model::work::{Rate, TaskState};
 use bessemer_model::{CodeId, Millis, PoolName};
 
@@ -20,7 +20,7 @@ fn world(limits: &str) -> World {
 /// The names of the tasks that the placer would assign to `count` slots.
 fn offered(world: &mut World, count: usize) -> Vec<String> {
     let (view, pools) = (world.engine.kv(), BTreeSet::from([PoolName::new("default")]));
-    let codes = read_waiting::startable(view, CodeId(0), 1, count, &pools, &|_, _, _, _| Ok(false));
+    let codes = crate::lines::startable(view, 1, count, &pools, &|_, _, _, _| Ok(false));
     let Some(code) = codes.unwrap().pop() else { return Vec::new() };
     let tasks = code.tasks.iter().take(count).take(code.room.unwrap_or(u64::MAX) as usize);
     tasks.map(|task| world.name_of('t', task.id.0)).collect()
@@ -187,7 +187,7 @@ fn a_revision_that_no_runner_takes_hides_no_task_of_any_key() {
     let mut world = world("per-key=1");
     say_all(&mut world, "submit job x@a x@b*3 | code job | submit job x@b");
     let (view, pools) = (world.engine.kv(), BTreeSet::from([PoolName::new("default")]));
-    let codes = read_waiting::startable(view, CodeId(0), 1, 1, &pools, &|_, _, _, _| Ok(true));
+    let codes = crate::lines::startable(view, 1, 1, &pools, &|_, _, _, _| Ok(true));
     let ids: Vec<u64> = codes.unwrap()[0].tasks.iter().map(|task| task.id.0).collect();
     assert_eq!(ids, [world.number_of("t5")]);
 }

@@ -138,6 +138,7 @@ fn replacements_and_retries_move_between_keys_and_leave_no_row() {
                 );
             }
         }
-        assert_eq!(settle(&mut world), idle, "seed {seed}");
+        // The rotation of keys stays with the project.
+        assert_eq!(settle(&mut world), format!("! 1, {idle}"), "seed {seed}");
     }
 }

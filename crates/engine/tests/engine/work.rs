@@ -257,6 +257,7 @@ impl Work {
                     cause: None,
                 });
                 let event = match self.chance.below(6) {
+                    5 if attempt % 2 == 0 => Event::Unstarted(incarnation),
                     5 => Event::Lost,
                     4 => {
                         let bytes = self.chance.pick(&[3, 3, 3, 20_000, 262_144]);
@@ -363,8 +364,7 @@ fn check(world: &World, ended: &mut BTreeMap<TaskId, TaskView>) {
     }
     let pools = POOLS.iter().map(|pool| PoolName::new(*pool)).collect();
     let listed =
-        read_waiting::startable(&view, CodeId(0), usize::MAX, 1, &pools, &|_, _, _, _| Ok(false))
-            .unwrap();
+        crate::lines::startable(&view, usize::MAX, 1, &pools, &|_, _, _, _| Ok(false)).unwrap();
     let (share, running) = read_waiting::share(&view, &world.project).unwrap().unwrap();
     if share.running_max.is_some_and(|max| running >= max.into()) {
         assert!(listed.iter().all(|code| code.tasks.is_empty()), "the project runs all it may");

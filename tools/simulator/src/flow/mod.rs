@@ -26,6 +26,7 @@ pub mod shared;
 pub mod steps;
 pub mod streams;
 mod superseding;
+mod turns;
 pub mod workers;
 
 use std::sync::Arc;
@@ -119,20 +120,26 @@ fn new_task(code: &str, payload: &Value) -> NewTask {
 
 /// A client of the project's Raft group, which tries any node until it has a definite response.
 pub(crate) struct Client {
+    project: ProjectId,
     workload: Arc<Workload>,
     rng: Rng,
 }
 
 impl Client {
     pub(crate) fn new(workload: Arc<Workload>, rng: Rng) -> Client {
-        Client { workload, rng }
+        Client::of_project(project(), workload, rng)
+    }
+
+    /// For another workload, which only sends and reads with it.
+    pub(crate) fn of_project(project: ProjectId, workload: Arc<Workload>, rng: Rng) -> Client {
+        Client { project, workload, rng }
     }
 
     /// Creates the project, its code packages with their first limits, and the queue.
     pub(crate) async fn set_up(&mut self) {
         let create = Command::CreateProject { name: "flow".into(), quota: Quota::default() };
         self.send(create, None).await;
-        for code in [KEYED, RATED, QUEUED, LARGE, CALLBACK, RESTRICTED] {
+        for code in [KEYED, RATED, QUEUED, LARGE, CALLBACK, RESTRICTED, turns::BUSY, turns::QUIET] {
             let mut settings = Box::new(CodeSettings {
                 program: Program { command: code.into(), ..Program::default() },
                 ..CodeSettings::default()
@@ -173,6 +180,7 @@ impl Client {
         let references = join(self.fork().use_references(until), self.fork().use_steps(until));
         let references = join(references, self.fork().use_streams(until));
         let references = join(references, self.fork().supersede_jobs(until));
+        let references = join(references, self.fork().compete_for_turns(until));
         let finished = async {
             join5(clients, deploys, restrictions, functions, references).await;
             while self.read(true, is_idle).await != Some(true) {
@@ -186,26 +194,30 @@ impl Client {
         Client::new(self.workload.clone(), self.rng.fork())
     }
 
-    async fn sleep(&mut self, ms_max: u64) {
+    pub(crate) async fn sleep(&mut self, ms_max: u64) {
         self.workload.sim.sleep(Duration::from_millis(self.rng.below(ms_max))).await;
     }
 
-    async fn work(&mut self, command: WorkCommand) -> Option<Outcome> {
+    pub(crate) async fn work(&mut self, command: WorkCommand) -> Option<Outcome> {
         self.send(Command::Work(command), None).await
     }
 
     /// Applies a command of the project once, as `attempt` if that is given.
-    async fn send(&mut self, command: Command, attempt: Option<AttemptId>) -> Option<Outcome> {
+    pub(crate) async fn send(
+        &mut self,
+        command: Command,
+        attempt: Option<AttemptId>,
+    ) -> Option<Outcome> {
         let key = format!("flow-{}", self.workload.uid()).into();
         let retry = Some(RetryKey { key, request_hash: [0; 16] });
         let origin = attempt.map(|_| Box::new(Origin { attempt, ..Origin::default() }));
-        self.propose(Request { project: project(), retry, origin, command }).await
+        self.propose(Request { project: self.project.clone(), retry, origin, command }).await
     }
 
     /// `None` if it was rejected.
     async fn propose(&mut self, request: Request) -> Option<Outcome> {
         let Workload { doors, sim, .. } = &*self.workload;
-        let group = raft_group(self.workload.groups());
+        let group = group_of(&self.project, self.workload.groups());
         loop {
             if let Some(door) = doors.door(doors.any(&mut self.rng)) {
                 let proposed = doors.call(door, PATIENCE, |node| {
@@ -223,12 +235,13 @@ impl Client {
     }
 
     /// Tries one node. Unless `is_current`, the rows may be stale.
-    async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &mut self,
         is_current: bool,
         read: impl FnOnce(&dyn KvRead) -> Result<T, Fault> + Send + 'static,
     ) -> Option<T> {
-        let (doors, group) = (&self.workload.doors, raft_group(self.workload.groups()));
+        let (doors, group) =
+            (&self.workload.doors, group_of(&self.project, self.workload.groups()));
         let found = doors.call(doors.door(doors.any(&mut self.rng))?, PATIENCE, |node| {
             let replica: Arc<dyn Consensus> = node.replicas()[group].clone();
             Box::pin(async move {
@@ -273,6 +286,7 @@ pub(crate) fn findings(
         journals::check(&history, &mut findings);
         streams::check(log, &history, readings, &mut findings);
         restriction::check(log, &mut findings);
+        turns::check(log, &mut findings);
         superseding::check(log, rows, &mut findings)?;
         policies::check(log, rows, group, &mut findings)?;
         let ran = revisions::ran(&history, rows)?;

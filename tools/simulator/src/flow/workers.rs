@@ -32,7 +32,8 @@ pub(super) fn offer(runner: &RunnerId, boot: u64) -> Option<Box<WorkerOffer>> {
     let names = own.iter().chain(&[KEYED, QUEUED, super::batches::CODE]);
     let mut ids: BTreeSet<_> = names.map(|name| function_id(&CodeName::new(*name))).collect();
     ids.insert(batch_function_id(&CodeName::new(super::batches::CODE)));
-    let digest = u128::from(boot).to_be_bytes();
+    // Workers with one digest have the same functions.
+    let digest = (2 * u128::from(boot) + u128::from(has_all)).to_be_bytes();
     let name = if has_all { "stable" } else { PAUSED_VERSIONS[boot as usize / 2 % 2] };
     let version = Some(WorkerVersion { id: version_id(name), git_commit: "".into() });
     Some(Box::new(WorkerOffer { project, digest, functions: Vec::from_iter(ids), version }))
@@ -142,7 +143,7 @@ pub fn check(
             (
                 WorkCommand::JoinRunner { runner, capabilities: Some(known), .. },
                 WorkOutcome::RunnerJoined { incarnation: Some(_) },
-            ) => {
+            ) if crate::ahead::worker_index(runner).is_none() => {
                 workers.extend(known.worker.as_deref().map(|worker| (runner, worker)));
             }
             (WorkCommand::AssignTasks { assignments }, WorkOutcome::Assigned { attempts }) => {

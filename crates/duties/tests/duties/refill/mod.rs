@@ -5,6 +5,7 @@
 //!
 //! `BESSEMER_TESTS=full` runs more seeds, and `BESSEMER_REFILL_SEED=7` only that one.
 
+mod cost;
 mod node;
 mod scenario;
 

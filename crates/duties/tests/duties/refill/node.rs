@@ -2,10 +2,11 @@
 //!
 //! Unlike `TestNode`, it can be copied. Its placer runs only on request and cannot enable refill.
 
-use std::fmt;
 use std::future::{pending, ready};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bessemer_engine::{Engine, PartResult, encode_batch, encode_part, read_work};
 use bessemer_model::work::{Assignment, MessageSlot, MessageTask};
@@ -20,7 +21,7 @@ use bessemer_seam::consensus::{
     MembershipError,
 };
 use bessemer_seam::health::{GroupReport, Health, KeySource, LogTimeOffset, MemberCheck};
-use bessemer_seam::kv::KvRead;
+use bessemer_seam::kv::{EachPair, KvRead, Table};
 use bessemer_seam::kv_memory::MemoryKv;
 use bessemer_seam::runtime::Runtime;
 use futures_util::FutureExt;
@@ -74,6 +75,7 @@ struct Replica {
     starts: Vec<Start>,
     /// Whether the newest entry had the effect `TasksWaiting`.
     wakes_placer: bool,
+    rows_looked_at: AtomicU64,
 }
 
 impl Node {
@@ -94,6 +96,7 @@ impl Node {
             mode,
             starts,
             wakes_placer: false,
+            rows_looked_at: AtomicU64::new(0),
         })))
     }
 
@@ -115,6 +118,11 @@ impl Node {
 
     pub fn read<T>(&self, read: impl FnOnce(&dyn KvRead) -> T) -> T {
         read(self.replica().engine.rows().unwrap())
+    }
+
+    /// The reads of the placer so far, and the rows that its scans have returned.
+    pub fn rows_looked_at(&self) -> u64 {
+        self.replica().rows_looked_at.load(Ordering::Relaxed)
     }
 
     /// Advances the time of the next entry.
@@ -231,7 +239,8 @@ impl Consensus for Node {
     }
 
     fn look(&self, read: &mut dyn FnMut(&dyn KvRead)) {
-        self.read(read);
+        let replica = self.replica();
+        read(&Counted(replica.engine.rows().unwrap(), &replica.rows_looked_at));
     }
 
     fn log_time(&self) -> Millis {
@@ -292,6 +301,23 @@ impl Consensus for Node {
         _: Duration,
     ) -> BoxFuture<'_, Result<(), MembershipError>> {
         unreachable!("the placer changes no members")
+    }
+}
+
+struct Counted<'a>(&'a dyn KvRead, &'a AtomicU64);
+
+impl KvRead for Counted<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.get(table, key)
+    }
+
+    fn scan(&self, table: Table, from: &[u8], to: &[u8], each: EachPair<'_>) -> io::Result<()> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.scan(table, from, to, &mut |key, value| {
+            self.1.fetch_add(1, Ordering::Relaxed);
+            each(key, value)
+        })
     }
 }
 

@@ -4,7 +4,8 @@
 //!
 //! The states avoid three cases in which refill and the placer are both right, but may differ:
 //! - A task is older than one before it of the same code package, priority and pool, because of a
-//!   delay or of keys. Refill reads only the first task, and the placer one for each vacancy.
+//!   delay, or of keys before version 6. Refill reads only the first task, and the placer one for
+//!   each vacancy.
 //! - A task has an old revision of a warm code package. Refill prefers the runners that are warm
 //!   for that revision, and the placer those that are warm for the newest.
 //! - A runner is silent, which refill judges by log time and the placer by the leader's clock.
@@ -23,6 +24,7 @@ use bessemer_model::{
     ClusterVersion, CodeName, Command, Millis, NewMessage, NodeId, PoolName, ProjectId, QueueName,
     QueuePatch, QueueWorker, Quota, Rejection, RunnerId, WorkCommand, WorkerPatch,
 };
+use bessemer_seam::consensus::Consensus;
 
 use super::node::Node;
 
@@ -63,7 +65,7 @@ pub const FEATURES: [(Feature, u32); 17] = [
     (Priorities, 60),
     (Aging, 50),
     (CodeLimits, 30),
-    (Keys, 25),
+    (Keys, 40),
     (Pools, 40),
     (Reservations, 25),
     (Memory, 25),
@@ -288,7 +290,8 @@ impl Scenario {
             let id = ProjectId::new(project);
             let number = self.node.read(|rows| read_workers::project_number(rows, &id));
             let project = number.unwrap().unwrap();
-            let offer = WorkerOffer { project, digest: [1; 16], functions, version: None };
+            let digest = read_workers::function_id(&CodeName::new(format!("{functions:?}")));
+            let offer = WorkerOffer { project, digest, functions, version: None };
             self.add_runner(RunnerId::of_worker(project, name), Some(offer));
         }
     }
@@ -341,8 +344,9 @@ impl Scenario {
             self.node.apply(&code.project, Command::PostMessages { queue, messages }).unwrap();
             return;
         }
-        // Keys reorder tasks, so their ages stay in order only if they are all submitted at once.
-        if code.has_keys && !self.submitted.insert(code.name.clone()) {
+        // Before version 6, the ages of tasks with keys stay in order only if they are the same.
+        let is_v6 = self.node.cluster().version >= ClusterVersion::V6;
+        if code.has_keys && !is_v6 && !self.submitted.insert(code.name.clone()) {
             return;
         }
         let count = if code.has_keys { self.rng.between(6, 12) } else { self.rng.between(1, 4) };

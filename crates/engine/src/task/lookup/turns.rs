@@ -14,7 +14,7 @@ use crate::paging::{Page, each};
 use crate::tables::code_flow::CodeFlow;
 use crate::tables::code_policy::Link;
 use crate::tables::{limit, number_at, task_key};
-use crate::task::lookup::WaitingTask;
+use crate::task::lookup::{Turn, WaitingTask};
 
 pub(super) struct Turns<'a> {
     pub view: &'a dyn KvRead,
@@ -64,6 +64,9 @@ impl Turns<'_> {
         }
         if found.is_empty() {
             return Ok(unkeyed);
+        }
+        for ((behind, number), task) in &mut found {
+            task.turn = Some(Turn { number: *number, behind: *behind });
         }
         let turn = self.flow.unkeyed_turn(self.priority, self.pool);
         found.extend(unkeyed.into_iter().enumerate().map(|(round, task)| ((round, turn), task)));

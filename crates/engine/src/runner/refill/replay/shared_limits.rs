@@ -1,22 +1,18 @@
-//! The order of a refill among the functions of a shared limit.
+//! The order of a refill among the functions of a shared limit, at cluster version 5.
 //!
 //! Invariant: of the functions that could start a task of at least the same priority, the one whose
 //! last start is the oldest goes first. Among tasks with the same key, the key's own rotation decides.
 
 use std::cmp::Reverse;
 
-use bessemer_model::work::cost::FUNCTION_LIMITS_MAX;
-
-use super::{Line, Round, Stop};
+use super::Line;
 use crate::apply::work::OpenCode;
+use crate::runner::refill::{LIMITS_COMPARED_MAX, Round, Stop};
 use crate::state::State;
 use crate::tables::limit;
 
 /// A task, by the index of its line and its index there.
 type Head = (usize, usize);
-
-/// The limits whose turns are compared for one start.
-const COMPARED_MAX: usize = 2 * FUNCTION_LIMITS_MAX;
 
 impl Line {
     fn is_under(&self, limit: u64) -> bool {
@@ -29,7 +25,7 @@ impl Round {
     /// under one limit must also have the turn under its other limits.
     pub(super) fn take_turn(&self, state: &State, first: Head) -> Result<Head, Stop> {
         let (mut next, mut compared) = (first, Vec::new());
-        while compared.len() < COMPARED_MAX {
+        while compared.len() < LIMITS_COMPARED_MAX {
             let links = &self.lines[next.0].code.row.policy.links;
             let Some(link) = links.iter().find(|link| !compared.contains(&link.limit)) else {
                 break;

@@ -1,0 +1,79 @@
+//! A key with a backlog in one function, a key with one task in another, and the checker that they
+//! take turns.
+//!
+//! It skips a proposal of the placer of which a part has failed, because that may be the single task.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bessemer_history::event::Applied;
+use bessemer_model::{
+    ClusterCommand, ClusterVersion, Command, Outcome, TaskId, WorkCommand, WorkOutcome,
+};
+use serde_json::json;
+
+use super::check::Findings;
+use super::{Client, new_task, project};
+
+pub(super) const BUSY: &str = "busy";
+pub(super) const QUIET: &str = "quiet";
+const BACKLOG: usize = 4;
+
+impl Client {
+    /// Submits a backlog and, last in the same command, the single task. Both keys are new.
+    pub(super) async fn compete_for_turns(mut self, until: Duration) {
+        while self.workload.sim.now() < until {
+            let number = self.workload.uid();
+            let tasks = [BUSY; BACKLOG].into_iter().chain([QUIET]).map(|code| {
+                let (id, key) = (self.workload.uid().to_string(), format!("{code}-{number}"));
+                new_task(code, &json!({"id": id, "key": key}))
+            });
+            let tasks = tasks.collect();
+            self.work(WorkCommand::SubmitTasks { tasks }).await;
+            self.sleep(6_000).await;
+        }
+    }
+}
+
+pub(super) fn check(log: &[Applied], findings: &mut Findings) {
+    let (mut is_v6, mut started) = (false, BTreeSet::new());
+    // For each task, all tasks of its command, if that was first applied at version 6.
+    let mut commands = BTreeMap::<TaskId, Option<&[TaskId]>>::new();
+    for Applied { request, answer, .. } in log {
+        match (&request.command, answer) {
+            (Command::InitGroup { cluster_version, .. }, Ok(_)) => {
+                is_v6 |= *cluster_version >= ClusterVersion::V6.0;
+            }
+            (Command::Cluster(ClusterCommand::Upgrade { to }), Ok(_)) => {
+                is_v6 |= *to >= ClusterVersion::V6;
+            }
+            (
+                Command::Work(WorkCommand::SubmitTasks { tasks }),
+                Ok(Outcome::Work(WorkOutcome::Submitted { ids })),
+            ) if request.project == project() && tasks[0].code.as_str() == BUSY => {
+                for id in ids {
+                    commands.entry(*id).or_insert(is_v6.then_some(&ids[..]));
+                }
+            }
+            (
+                Command::Work(WorkCommand::AssignTasks { assignments }),
+                Ok(Outcome::Work(WorkOutcome::Assigned { attempts })),
+            ) => {
+                for (one, _) in assignments.iter().zip(attempts).filter(|it| it.1.is_some()) {
+                    if let Some(Some([backlog @ .., single])) = commands.get(&one.task)
+                        && attempts.iter().all(Option::is_some)
+                        && !started.contains(single)
+                        && backlog.iter().any(|id| started.contains(id))
+                    {
+                        findings.count("keys took turns across functions", true);
+                        findings.require(one.task == *single, || {
+                            format!("{} took the turn of {single}, which has another key", one.task)
+                        });
+                    }
+                    started.insert(one.task);
+                }
+            }
+            _ => {}
+        }
+    }
+}
