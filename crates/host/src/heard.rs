@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_model::work::{Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
+use bessemer_model::work::{Event, Grant, HeldTask, Job, Offer, Report, WarmPlan, WarmVersion};
 use bessemer_model::{Failure, PackageId, RunnerId, TaskId};
 use bessemer_remote::Remote;
 use bessemer_seam::BoxFuture;
@@ -27,6 +27,7 @@ pub struct Heard {
     joins: Counter,
     failures: Counter,
     tasks: Gauge<i64, AtomicI64>,
+    returned: Counter,
 }
 
 impl Heard {
@@ -43,7 +44,13 @@ impl Heard {
             failures.clone(),
         );
         registry.register("bessemer_runner_tasks", "Tasks assigned to this runner", tasks.clone());
-        Arc::new(Heard { runtime, until: Mutex::default(), joins, failures, tasks })
+        let returned = Counter::default();
+        registry.register(
+            "bessemer_runner_tasks_returned",
+            "Tasks that this worker got ahead of time and returned, because they could not start",
+            returned.clone(),
+        );
+        Arc::new(Heard { runtime, until: Mutex::default(), joins, failures, tasks, returned })
     }
 
     /// Whether it may run tasks of every group now.
@@ -103,6 +110,8 @@ impl Dispatcher for Watched {
     }
 
     fn report(&self, reports: Vec<Report>) -> BoxFuture<'_, Result<Vec<bool>, Failure>> {
+        let returned = reports.iter().filter(|it| matches!(it.event, Event::Unstarted(_)));
+        self.heard.returned.inc_by(returned.count() as u64);
         self.desk.report(reports)
     }
 }

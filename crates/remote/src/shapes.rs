@@ -9,9 +9,8 @@ use std::sync::Arc;
 use bessemer_model::limits::{PLACES_COUNT_MAX, WORKER_POOLS_MAX};
 use bessemer_model::work::{
     Architecture, AttemptUsage, Capabilities, Cause, Cpus, End, Event, GraceDefaults, GraceRequest,
-    Grant, GrantedGrace, HeldTask, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report,
-    RetryHint, Sensitive, SharedSlot, SuccessorRequest, TaskCredential, TaskLimits, TaskResult,
-    Terms, Took, Volumes,
+    Grant, Job, JobProblem, Login, LossCause, Offer, Program, Ran, Report, RetryHint, Sensitive,
+    SharedSlot, SuccessorRequest, TaskCredential, TaskLimits, TaskResult, Terms, Took, Volumes,
 };
 use bessemer_model::{
     Attribute, CodeName, Millis, PackageId, Permission, PoolName, ProjectId, RunnerId, ScheduleId,
@@ -21,6 +20,10 @@ use bessemer_wire_core::v1;
 use bessemer_wire_core::v1::attempt_report;
 
 use crate::{egress, resources, warm};
+
+mod held;
+
+pub use held::{list, list_of};
 
 /// The other end is of another version, or something else: what it says cannot be read. Names the field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -179,54 +182,6 @@ pub fn grant(joined: v1::RunnerJoinResponse) -> Result<Grant, Unreadable> {
     let v1::RunnerJoinResponse { incarnation, lease_ms, egress, .. } = joined;
     let lease = Millis(lease_ms);
     Ok(Grant { incarnation, lease, egress: egress.map(egress::plan).transpose()?.map(Arc::new) })
-}
-
-pub fn list_of(tasks: Vec<HeldTask>) -> v1::RunnerHeldResponse {
-    let held = |task| {
-        let HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted, terms } = task;
-        let Terms { confirms_start, grace: Millis(grace_ms), granted } = terms;
-        let granted_grace = granted.map(|grace| v1::GrantedGrace {
-            min_ms: grace.min.0,
-            max_ms: grace.max.0,
-            run_max_ms: grace.run_max.0,
-            started_at_ms: grace.started_at.map(|at| at.0),
-        });
-        v1::HeldTask {
-            task,
-            attempt,
-            incarnation,
-            cancelled,
-            evicted,
-            confirms_start,
-            grace_ms,
-            granted_grace,
-        }
-    };
-    v1::RunnerHeldResponse { tasks: tasks.into_iter().map(held).collect(), ..Default::default() }
-}
-
-pub fn list(list: v1::RunnerHeldResponse) -> Vec<HeldTask> {
-    let held = |task| {
-        let v1::HeldTask {
-            task,
-            attempt,
-            incarnation,
-            cancelled,
-            evicted,
-            confirms_start,
-            grace_ms,
-            granted_grace,
-        } = task;
-        let granted = granted_grace.map(|grace| GrantedGrace {
-            min: Millis(grace.min_ms),
-            max: Millis(grace.max_ms),
-            run_max: Millis(grace.run_max_ms),
-            started_at: grace.started_at_ms.map(Millis),
-        });
-        let terms = Terms { confirms_start, grace: Millis(grace_ms), granted };
-        HeldTask { task: TaskId(task), attempt, incarnation, cancelled, evicted, terms }
-    };
-    list.tasks.into_iter().map(held).collect()
 }
 
 pub fn job_of(job: Job) -> v1::Job {
@@ -571,6 +526,7 @@ fn report_of(report: Report) -> v1::AttemptReport {
             })
         }
         Event::Lost => attempt_report::Event::Lost(v1::AttemptLost::default()),
+        Event::Unstarted(number) => attempt_report::Event::Unstarted(number),
         Event::LostBy(cause) => attempt_report::Event::Lost(v1::AttemptLost {
             by_lease: Some(cause == LossCause::Lease),
             by_tunnel: cause == LossCause::Tunnel,
@@ -680,6 +636,7 @@ fn report(runner: &RunnerId, report: v1::AttemptReport) -> Result<Report, Unread
                 cause,
             })
         }
+        attempt_report::Event::Unstarted(number) => Event::Unstarted(number),
         attempt_report::Event::Lost(v1::AttemptLost { by_lease, by_tunnel }) => match by_lease {
             _ if by_tunnel => Event::LostBy(LossCause::Tunnel),
             None => Event::Lost,

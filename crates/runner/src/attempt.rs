@@ -4,6 +4,8 @@
 //! before it got the event; its log is reported before its end.
 //! With `Terms::confirms_start`, it starts only after the cluster has recorded that.
 
+mod turn;
+
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -23,10 +25,12 @@ use bessemer_seam::mutants::{self, Mutant};
 use futures_util::future::{Either, join, select};
 
 use crate::backend::{Finish, Log, NoPlace, Package, Place, Times};
+use crate::lanes::Ticket;
 use crate::live::Live;
 use crate::orders::{Order, Orders, Wish, clock};
 use crate::report::{Reporter, ms};
 use crate::runner::Shared;
+use turn::Deadline;
 
 /// A worker that ends within this time has its start reported together with its end.
 const START_DEFERRAL: Duration = Duration::from_millis(20);
@@ -80,6 +84,8 @@ pub(crate) struct Attempt {
     /// When it began, if a failure that follows the loss of a tunnel counts as a lost attempt. With
     /// `at_most_once`, that would only hide the error, and forgo the task's retries.
     excused_since: Option<Duration>,
+    /// Set on a worker, for an attempt that is to start.
+    ticket: Option<Ticket>,
 }
 
 impl Attempt {
@@ -101,12 +107,19 @@ impl Attempt {
             started: OnceLock::new(),
             outlasted_lease: AtomicBool::new(false),
             excused_since: None,
+            ticket: None,
         }
     }
 
     /// Runs it to its end, which is told, unless it is nobody's business any more.
-    pub async fn run(mut self, is_busy: bool) {
-        let began = self.shared.runtime.elapsed();
+    /// The call itself takes the attempt's position in its lane, so the order of the calls counts.
+    pub fn run(mut self, is_busy: bool) -> impl Future<Output = ()> {
+        self.ticket = self.shared.is_worker().then(|| self.shared.lanes.enter(&self.held));
+        self.run_in_turn(is_busy)
+    }
+
+    async fn run_in_turn(mut self, is_busy: bool) {
+        let mut deadline = self.deadline();
         // One that is gone is not lost by this; one that cannot be read here may run elsewhere.
         let Some(mut job) = self.shared.dispatcher.job(self.held.task, self.held.attempt).await
         else {
@@ -114,6 +127,10 @@ impl Attempt {
         };
         job.terms = self.held.terms;
         self.reporter.set_job(&job);
+        if !self.await_turn(&mut deadline).await {
+            return;
+        }
+        let began = self.shared.runtime.elapsed();
         self.splits_successor = job.splits_successor;
         self.concurrency = job.shared.map_or(1, |slot| slot.concurrency);
         let deferral =
@@ -124,18 +141,25 @@ impl Attempt {
         let spare = (job.at_most_once).then(|| Box::new(job.clone()));
         let moves_left = AtomicU32::new(if spare.is_some() { MOVES_MAX } else { 0 });
         let attempt = Arc::new(Attempt { project: Some(job.project), moves_left, ..self });
-        while attempt.try_place(job, began).await {
+        while attempt.try_place(job, began, &mut deadline).await {
             job = Job::clone(spare.as_ref().expect("an attempt without a spare job cannot move"));
         }
+        // An abandoned preparation may keep the attempt for long.
+        attempt.leave_lane();
     }
 
     /// Prepares a place and uses it. Returns whether the attempt needs another one.
-    async fn try_place(self: &Arc<Self>, job: Job, began: Duration) -> bool {
+    async fn try_place(
+        self: &Arc<Self>,
+        job: Job,
+        began: Duration,
+        deadline: &mut Deadline,
+    ) -> bool {
         let preparing: BoxFuture<'static, _> = {
             let attempt = self.clone();
             Box::pin(async move { attempt.prepare(job, began).await })
         };
-        match select(preparing, pin!(self.orders.unwanted())).await {
+        match select(preparing, pin!(self.abandoned(deadline))).await {
             Either::Left(((took, Ok(place)), _)) => return self.use_place(place, took).await,
             Either::Left(((took, Err(why)), _)) => self.lack_place(why, took).await,
             Either::Right(((), preparing)) => self.give_up(preparing, began).await,
@@ -188,15 +212,8 @@ impl Attempt {
                 place.remove().await;
             }
         }));
-        match self.orders.newest().wish {
-            Wish::Stop => {
-                let create = ms(self.shared.runtime.elapsed() - began);
-                let finish = Finish { end: End::Cancelled, why: String::new(), cause: None };
-                self.end_without_place(finish, Took { create, ..Took::default() }).await;
-            }
-            Wish::GiveBack => self.tell_lost().await,
-            Wish::Run | Wish::Gone => {}
-        }
+        let create = ms(self.shared.runtime.elapsed() - began);
+        self.never_start(Took { create, ..Took::default() }).await;
     }
 
     /// Tells of an end before there was a worker.
@@ -225,6 +242,9 @@ impl Attempt {
 
     /// Leaves it to others, in a while, or once nobody wants it any more.
     async fn pass_on(&self) {
+        if self.held.terms.ahead.is_some() {
+            return self.never_start(Took::default()).await;
+        }
         let pause = UNFIT_PAUSE * (1 << self.counted.min(TASK_ATTEMPTS_MAX).saturating_sub(1));
         select(self.shared.runtime.sleep(pause), pin!(self.orders.unwanted())).await;
         self.tell_lost().await;
@@ -258,6 +278,10 @@ impl Attempt {
         finish: Option<Finish>,
         took: Took,
     ) {
+        let has_ended = finish.is_some();
+        if has_ended && self.concurrency > 1 {
+            self.leave_lane();
+        }
         // A worker whose connections were cut may fail before the order to give it back arrives.
         let is_blocked = || self.project.is_some_and(|project| self.shared.backend.blocks(project));
         let has_lost_egress =
@@ -299,6 +323,16 @@ impl Attempt {
                 }
                 None => self.loss.get().map_or(Event::Lost, |cause| Event::LostBy(*cause)),
             };
+            if has_ended && self.concurrency == 1 && self.ticket.is_some() {
+                // The process serves the next task during the commit. A worker adopts no places
+                // after a restart, so it need not keep this one until its end is recorded.
+                let freed = async {
+                    place.remove().await;
+                    self.leave_lane();
+                };
+                join(self.end(&log, told, last), freed).await;
+                return;
+            }
             self.end(&log, told, last).await;
         }
         place.remove().await;
@@ -389,9 +423,7 @@ impl Attempt {
         let order = self.orders.newest();
         match order.wish {
             Wish::Run if may_start => {}
-            Wish::Stop => {
-                return Some(Finish { end: End::Cancelled, why: String::new(), cause: None });
-            }
+            Wish::Stop => return Some(cancelled()),
             Wish::Run | Wish::GiveBack | Wish::Gone => return None,
         }
         self.orders.note_start(self.concurrency > 1);
@@ -477,8 +509,7 @@ impl Attempt {
         let is_shared = self.concurrency > 1;
         let ends_at = told.granted_until.max(told.until + self.orders.fixed_grace);
         let is_leased = self.shared.runtime.elapsed() < ends_at;
-        let is_worker = self.shared.offer.capabilities.as_ref().is_some_and(|it| it.threads > 0);
-        if is_leased && (is_shared || is_worker) {
+        if is_leased && (is_shared || self.shared.is_worker()) {
             tracing::warn!(%task, attempt, "task lost with its instance");
             if !is_shared {
                 self.loss.get_or_init(|| LossCause::Instance);
@@ -568,6 +599,10 @@ impl Attempt {
         events.push(last);
         self.reporter.tell(events).await;
     }
+}
+
+fn cancelled() -> Finish {
+    Finish { end: End::Cancelled, why: String::new(), cause: None }
 }
 
 /// What is told of the end.

@@ -14,6 +14,7 @@ pub mod backend;
 mod containers;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod lanes;
 mod live;
 mod orders;
 mod outbox;

@@ -92,7 +92,7 @@ impl Reporter {
                 self.end_cost + ran.message.len() + result
             }
             // It may be the last attempt.
-            Event::Lost | Event::LostBy(_) => self.end_cost,
+            Event::Lost | Event::LostBy(_) | Event::Unstarted(_) => self.end_cost,
         }
     }
 }

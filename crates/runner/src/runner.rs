@@ -22,6 +22,7 @@ use futures_util::future::{Either, select};
 use crate::activity::{Activity, Request};
 use crate::attempt::Attempt;
 use crate::backend::{Backend, Place};
+use crate::lanes::Lanes;
 use crate::orders::{Lease, Orders, Wish, clock};
 use crate::outbox::Outbox;
 use crate::warm_plan::PlanFollower;
@@ -60,9 +61,14 @@ pub(crate) struct Shared {
     pub dispatcher: Arc<dyn Dispatcher>,
     pub outbox: Arc<Outbox>,
     pub activity: Arc<Activity>,
+    pub lanes: Arc<Lanes>,
 }
 
 impl Shared {
+    pub fn is_worker(&self) -> bool {
+        self.offer.capabilities.as_ref().is_some_and(|offered| offered.threads > 0)
+    }
+
     /// What a join reports that is sent at `sent`.
     fn capabilities(&self, stopping: bool, sent: Duration) -> Capabilities {
         let version = env!("CARGO_PKG_VERSION").into();
@@ -99,7 +105,8 @@ pub async fn run(
 ) {
     let outbox = Outbox::new(runtime.clone(), dispatcher.clone());
     activity.start();
-    let shared = Arc::new(Shared { offer, runtime, backend, dispatcher, outbox, activity });
+    let lanes = Arc::default();
+    let shared = Arc::new(Shared { offer, runtime, backend, dispatcher, outbox, activity, lanes });
     let mut runner = Runner::new(shared.clone());
     let plans = runner.plans.clone().run();
     let leaving = match select(pin!(stop), select(pin!(runner.work()), pin!(plans))).await {
@@ -121,7 +128,10 @@ pub async fn run(
     }
 }
 
-type Key = (TaskId, u32);
+/// As `HeldTask::key`.
+type Key = (u64, TaskId, u32);
+/// By task and attempt.
+type Places = BTreeMap<(TaskId, u32), Box<dyn Place>>;
 
 /// An attempt that is over has dropped its orders.
 fn is_over(orders: &Arc<Orders>) -> bool {
@@ -133,7 +143,7 @@ struct Runner {
     /// The number of this start, or of an earlier one with which it goes on.
     boot: u64,
     /// What it found of that, until the first list after a join; `None` when there was nothing.
-    found: Option<BTreeMap<Key, Box<dyn Place>>>,
+    found: Option<Places>,
     /// Attempts of an earlier one are its own only if a grace has kept them.
     incarnation: Option<u64>,
     lease: Lease,
@@ -141,7 +151,7 @@ struct Runner {
     last_join: (Duration, bool),
     known: BTreeMap<Key, Arc<Orders>>,
     /// Listed attempts of a later incarnation. A join's entry can assign tasks, and their list can
-    /// overtake its response.
+    /// overtake its response. Also those that were listed while the runner had no lease.
     early: Vec<HeldTask>,
     /// When to look for what is left over.
     tidy_at: Duration,
@@ -237,6 +247,7 @@ impl Runner {
             match event {
                 Event::Requested(request) => {
                     self.request = request;
+                    self.shared.lanes.close();
                     self.drain.get_or_insert((self.shared.runtime.elapsed(), Drain::Requested));
                     if request == Request::Interrupt {
                         self.known.values().for_each(|orders| orders.wish(Wish::GiveBack));
@@ -419,7 +430,8 @@ impl Runner {
         let has_grace = self.known.values().any(|orders| orders.is_in_grace(now));
         for orders in self.known.values() {
             // Ending an attempt in a shared process would end the others there too.
-            let is_kept = orders.is_in_grace(now) || has_grace && orders.shares_process();
+            let is_kept = orders.is_in_grace(now)
+                || has_grace && orders.shares_process();
             if !is_kept || mutants::on(Mutant::GraceNotApplied) {
                 orders.wish(Wish::Gone);
             }
@@ -429,7 +441,7 @@ impl Runner {
     /// Registers an attempt, for the caller to spawn.
     fn admit(&mut self, task: HeldTask, wish: Wish) -> Attempt {
         let orders = Arc::new(Orders::new(wish, self.lease, task.terms));
-        self.known.insert((task.task, task.attempt), orders.clone());
+        self.known.insert(task.key(), orders.clone());
         Attempt::new(self.shared.clone(), task, orders)
     }
 
@@ -448,8 +460,7 @@ impl Runner {
         let has_lease = self.shared.runtime.elapsed() < self.lease.until;
         let mut waits = false;
         let own = tasks.into_iter().filter(|task| Some(task.incarnation) <= incarnation);
-        let own: BTreeMap<Key, HeldTask> =
-            own.map(|task| ((task.task, task.attempt), task)).collect();
+        let own: BTreeMap<Key, HeldTask> = own.map(|task| (task.key(), task)).collect();
         if let Some(found) = self.found.take() {
             self.take_over(found, &own);
         }
@@ -479,11 +490,16 @@ impl Runner {
                     orders.wish(wish);
                     orders.record_start(task.terms.granted.and_then(|grace| grace.started_at));
                 }
-                // The list comes again.
-                None if !has_lease => waits = true,
+                // A later partial list must not overtake it.
+                None if !has_lease => {
+                    waits = true;
+                    self.early.push(task);
+                }
                 None => {
+                    // The closed lanes return an attempt that was assigned ahead.
+                    let is_late = task.terms.ahead.is_none() && self.shared.activity.is_drained();
                     let attempt = self.admit(task, wish);
-                    match is_kept || self.shared.activity.is_drained() {
+                    match is_kept || is_late {
                         true => self.shared.runtime.spawn(Box::pin(attempt.give_back())),
                         false => self.shared.runtime.spawn(Box::pin(attempt.run(is_busy))),
                     }
@@ -495,15 +511,11 @@ impl Runner {
 
     /// Goes on with what it has and found. What it has and did not find never began, or is lost: it may run
     /// elsewhere at once, and not here. What it has no more is another's, or has ended.
-    fn take_over(
-        &mut self,
-        mut found: BTreeMap<Key, Box<dyn Place>>,
-        own: &BTreeMap<Key, HeldTask>,
-    ) {
+    fn take_over(&mut self, mut found: Places, own: &BTreeMap<Key, HeldTask>) {
         let runtime = self.shared.runtime.clone();
-        for (key, task) in own {
+        for task in own.values() {
             let attempt = self.admit(task.clone(), Wish::Run);
-            match found.remove(key) {
+            match found.remove(&(task.task, task.attempt)) {
                 Some(place) => runtime.spawn(Box::pin(attempt.go_on(place))),
                 None => runtime.spawn(Box::pin(attempt.report_missing())),
             }

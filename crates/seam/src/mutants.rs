@@ -197,6 +197,13 @@ mutants! {
         "Each task of a batch gets the result of the next one." "";
     SuspendedJobNotSuperseded "suspended-job-not-superseded" "engine/task/supersede.rs"
         "A job that waits for a signal goes on although a newer job has superseded it." "";
+    LimitedTaskAssignedAhead "limited-task-assigned-ahead" "engine/runner/ahead.rs"
+        "A task whose function has a limit is assigned ahead." "";
+    StaleReturnAccepted "stale-return-accepted" "engine/runner/ahead.rs"
+        "A repeated return takes back a later assignment of the same task." "";
+    AheadWaitsBehindLongTask "ahead-waits-behind-long-task" "runner/attempt/turn.rs"
+        "A task that was assigned ahead waits for its place without a deadline."
+        "Celery: a prefetched task waits behind a long one while other workers idle";
     LostTaskSharesAgain "lost-task-shares-again" "engine/tables/task.rs"
         "A task whose shared instance died joins another shared slot." "";
     UnconfirmedTaskFails "unconfirmed-task-fails" "engine/runner/grace.rs"

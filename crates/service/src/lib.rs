@@ -142,8 +142,8 @@ pub use work::{
 };
 pub use work::{BulkAction, BulkOutcome, FoundTask, FoundTasks, RetryOptions};
 pub use work::{Cause, FailureGroup, Failures, TaskSearch};
+pub use work::{Child, GroupRow, MemberQuery, MemberView};
 pub use work::{Deployments, DescribeCode, Rollback, RollbackRequest};
 pub use work::{FailureVersion, HistoryEntry, VersionSummary, WorkerSummary};
-pub use work::{Child, GroupRow, MemberQuery, MemberView};
 pub use work::{StreamGrant, StreamSource};
 pub use work::{WorkerFunctions, WorkerJoin, WorkerSupply, Workers};

@@ -97,7 +97,7 @@ pub fn needs_process_to_stop(scratch: &Path) -> bool {
 /// The long name, with `=` if it takes a value; the short name; and the reason or the remedy.
 type Flag = (&'static str, Option<char>, &'static str);
 
-const NO_PREFETCH: &str = "a task goes only to an idle process or thread";
+const NO_PREFETCH: &str = "only short tasks are prefetched, and never behind a long one";
 const NO_PEERS: &str = "workers talk only to the cluster";
 const NO_FILE: &str = "the cluster keeps this state";
 const NO_EVENTS: &str = "there are no Celery events, and the console shows tasks and workers";

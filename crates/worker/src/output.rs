@@ -206,6 +206,7 @@ impl Printing {
                 attempt.end((state, message), Some(ran.took.run.0), ends);
             }
             Event::Lost | Event::LostBy(_) => attempts.remove(&key)?.interrupt(),
+            Event::Unstarted(_) => drop(attempts.remove(&key)),
             _ => {}
         }
         Some(())

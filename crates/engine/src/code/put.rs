@@ -312,6 +312,7 @@ pub(super) fn new_code(state: &mut State, project: u64, name: CodeName) -> Resul
         policy: Default::default(),
         window: None,
         followers: 0,
+        run_time: Default::default(),
     };
     Ok(OpenCode { id, row })
 }

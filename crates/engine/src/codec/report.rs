@@ -47,6 +47,10 @@ pub(super) fn put_report(writer: &mut Writer, report: &Report) {
         Event::LostBy(LossCause::Lease) => writer.u8(13),
         Event::LostBy(LossCause::Instance) => writer.u8(12),
         Event::LostBy(LossCause::Tunnel) => writer.u8(14),
+        Event::Unstarted(number) => {
+            writer.u8(15);
+            writer.var(*number);
+        }
         Event::Awaiting(message) => {
             writer.u8(9);
             writer.text(message);
@@ -105,6 +109,7 @@ pub(super) fn take_report(reader: &mut Reader<'_>) -> Result<Report, DecodeError
         (13, None) => Event::LostBy(LossCause::Lease),
         (12, None) => Event::LostBy(LossCause::Instance),
         (14, None) => Event::LostBy(LossCause::Tunnel),
+        (15, None) => Event::Unstarted(reader.var()?),
         (number @ 3..=6, result) => {
             let ends = [End::Complete, End::Error, End::TimedOut, End::Cancelled];
             let (end, message) = (ends[usize::from(number - 3)], reader.text()?.into());

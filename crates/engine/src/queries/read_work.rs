@@ -517,7 +517,7 @@ fn held_tasks(
             cancelled = cancelled
                 && read(view, Table::Row, &task::key(*follower), is_cancelled)? != Some(false);
         }
-        Ok(HeldTask { task, attempt, incarnation, cancelled, evicted, terms })
+        Ok(HeldTask { task, attempt, incarnation, cancelled, evicted, terms, slot: row.flow.slot })
     });
     tasks.collect()
 }

@@ -1,8 +1,8 @@
 //! Assign: tasks get slots. What was seen when they were placed may have changed: each is checked again.
 //!
 //! Not here: which task goes where (`placement`).
-//! Invariants: a code or a project never has more tasks running than it may, a runner never more than its slots; and
-//!   what a project has reserved of a pool is left to it.
+//! Invariants: a code or a project never has more tasks running than it may, a runner never more than its slots,
+//!   besides those assigned ahead; and what a project has reserved of a pool is left to it.
 
 use core::net::Ipv4Addr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::limit::charges::Charges;
 use crate::pool::lookup::admits;
 use crate::pool::standing::Pools;
 use crate::runner::slots::{self, Slot, Wanted};
-use crate::runner::{egress, grace, image, worker};
+use crate::runner::{ahead, egress, grace, image, worker};
 use crate::state::State;
 use crate::tables::code::RevisionRow;
 use crate::tables::runner::RunnerRow;
@@ -67,7 +67,25 @@ pub(crate) fn one(
     pools: &mut Pools,
     one: &Assignment,
 ) -> Result<Option<Assigned>, Fault> {
-    let Some(open) = possible(state, pools, one)? else { return Ok(None) };
+    make(state, pools, one, false)
+}
+
+/// The same for a worker that has no free place for the task.
+pub(super) fn ahead(
+    state: &mut State,
+    pools: &mut Pools,
+    one: &Assignment,
+) -> Result<Option<Assigned>, Fault> {
+    make(state, pools, one, true)
+}
+
+fn make(
+    state: &mut State,
+    pools: &mut Pools,
+    one: &Assignment,
+    is_ahead: bool,
+) -> Result<Option<Assigned>, Fault> {
+    let Some(open) = possible(state, pools, one, is_ahead)? else { return Ok(None) };
     let Open { mut code, mut row, mut runner, slot, address, revision } = open;
     let holder = Holder { runner: one.runner.clone(), incarnation: runner.incarnation };
     slots::take(state, pools, &mut runner, &mut row, slot)?;
@@ -104,14 +122,19 @@ struct Open {
 }
 
 /// What the assignment is of, if it can be done now.
-fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option<Open>, Fault> {
+fn possible(
+    state: &State,
+    pools: &mut Pools,
+    one: &Assignment,
+    is_ahead: bool,
+) -> Result<Option<Open>, Fault> {
     let (Some(mut row), Some(runner)) =
         (state.find_task(one.task)?, state.find_runner(&one.runner)?)
     else {
         return Ok(None);
     };
     let fits = runner.incarnation == one.incarnation
-        && runner.has_vacancy()
+        && if is_ahead { runner.may_take_ahead() } else { runner.has_vacancy() }
         && runner.pools.contains(&row.pool)
         && admits(&state.rows, &row.pool, row.project)?;
     let usage = state.work_usage(row.project)?;
@@ -141,8 +164,12 @@ fn possible(state: &State, pools: &mut Pools, one: &Assignment) -> Result<Option
     let (project, pool, resources) = (row.project, &row.pool, &row.resources);
     let sharing = Sharing::of(project, (code.id, number), &revision.settings, pool)
         .filter(|_| row.may_share());
-    let wanted = Wanted { project, usage: &usage, pool, resources, sharing, only: one.slot };
-    let slot = slots::choose(state, pools, &runner, wanted)?;
+    let slot = if is_ahead {
+        ahead::choose((&code.row, &revision.settings, &usage), &runner, &row, sharing.as_ref())
+    } else {
+        let wanted = Wanted { project, usage: &usage, pool, resources, sharing, only: one.slot };
+        slots::choose(state, pools, &runner, wanted)?
+    };
     Ok(slot.map(|slot| Open { code, row, runner, slot, address, revision }))
 }
 

@@ -21,7 +21,7 @@ pub(super) fn set_terms(runner: &mut RunnerRow, task: &mut TaskRow, settings: &C
         // Without a confirmation, a task that never arrived would wait for its neighbors' graces.
         terms.confirms_start |= runner.shares_graces;
     }
-    task.flow.terms = terms;
+    task.flow.terms = Terms { ahead: task.flow.terms.ahead, ..terms };
 }
 
 /// Whether a process may have started the task's current attempt.

@@ -113,7 +113,9 @@ fn with_prefix(view: &dyn KvRead, prefix: &RunnerId) -> Result<Vec<RunnerView>, 
     })?;
     let views = rows.into_iter().map(|(id, row)| {
         let row = row?;
-        let used = row.used();
+        // Tasks that were assigned ahead wait for a slot, and do not use one.
+        let has_ahead = row.ahead.count > 0 && row.slots > 0;
+        let used = if has_ahead { row.used().min(row.slots) } else { row.used() };
         let RunnerRow {
             incarnation,
             lost,

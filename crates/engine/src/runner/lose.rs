@@ -17,6 +17,7 @@ use crate::code::delete::forget;
 use crate::fault::{Fault, Refusal};
 use crate::runner::{grace, slots};
 use crate::state::State;
+use crate::tables::ahead::Lookahead;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, number_at, read, task};
@@ -138,7 +139,9 @@ fn lose_tasks(
 /// Removes a lost runner from every list. Its counters stay until its timer fires, so that a
 /// delayed command about it cannot match a new runner of the same name.
 fn depart(state: &mut State, runner: &RunnerId, row: &RunnerRow) {
-    let kept = RunnerRow { incarnation: row.incarnation, joins: row.joins, ..RunnerRow::default() };
+    let RunnerRow { incarnation, joins, .. } = *row;
+    let ahead = Lookahead { count: row.ahead.count, ..Lookahead::default() };
+    let kept = RunnerRow { incarnation, joins, ahead, ..RunnerRow::default() };
     delete(state, runner, row);
     state.rows.put(Table::Row, runner::departed_key(runner), kept.encode());
 }

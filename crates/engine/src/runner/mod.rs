@@ -1,5 +1,6 @@
 //! Verbs of runners, one a file. They are of no project: the leader asks for them.
 
+mod ahead;
 pub(crate) mod assign;
 pub(crate) mod assign_messages;
 pub(crate) mod drain;

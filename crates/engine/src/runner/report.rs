@@ -20,13 +20,13 @@ use crate::egress::lookup::excludes;
 use crate::fault::{Fault, Refusal};
 use crate::pool::aim;
 use crate::queue::check_count;
-use crate::runner::slots;
+use crate::runner::{ahead, slots};
 use crate::state::State;
 use crate::tables::code::{self, RevisionRow};
 use crate::tables::read;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::task::{AttemptRow, TaskRow};
-use crate::task::life::{counts, finish, lose};
+use crate::task::life::{counts, finish, lose, take_back};
 use crate::task::lost::Loss;
 use crate::task::suspension::suspend;
 use crate::task::{batch, log, successor, throttled, unfit};
@@ -44,7 +44,8 @@ fn check(state: &State, reports: &[Report]) -> Result<(), Rejection> {
     }
     for report in reports {
         match &report.event {
-            Event::Preparing | Event::Running(_) | Event::Lost | Event::LostBy(_) => {}
+            Event::Preparing | Event::Running(_) => {}
+            Event::Lost | Event::LostBy(_) | Event::Unstarted(_) => {}
             Event::Logged { bytes, .. } => {
                 check_bytes(Named::Log, bytes.len() as u64, LOG_PART_BYTES_MAX as u64)?;
             }
@@ -112,7 +113,14 @@ fn own(state: &State, report: &Report) -> Result<Option<TaskRow>, Fault> {
         });
         let held =
             matches!(row.state, TaskState::Assigned | TaskState::Preparing | TaskState::Running);
-        held && holds && !row.is_follower() && (late || row.attempt() == report.attempt)
+        let is_current = match report.event {
+            Event::Unstarted(number) => ahead::is_current(row, number),
+            _ => true,
+        };
+        held && holds
+            && is_current
+            && !row.is_follower()
+            && (late || row.attempt() == report.attempt)
     }))
 }
 
@@ -141,6 +149,12 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
         code.row.running += 1;
         state.save_code(&code)?;
     }
+    let leaving = Leaving {
+        runner: &report.runner,
+        run: if let Event::Ended(ran) = &report.event { ran.took.run } else { Millis::ZERO },
+        is_unstarted: matches!(report.event, Event::Unstarted(_)),
+    };
+    let may_undo = leaving.is_unstarted && ahead::may_undo(&row);
     let attempt = row.attempts.last_mut().expect("what a runner has is an attempt");
     match report.event {
         // What was said of later counts: reports may be sent again.
@@ -168,19 +182,19 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
             }
         }
         Event::Ended(ran) if row.flow.steps.wait.is_some() => {
-            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
+            return give_up(state, leaving, id, row, |state, code, (_, id), row| {
                 suspend(state, code, id, row, Some(ran.took))
             });
         }
         Event::Ended(ran) if row.shares_call() && ran.has_crashed() => {
             let loss = Loss { reason: LostReason::BatchFailed, may_have_started: true };
-            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
+            return give_up(state, leaving, id, row, |state, code, (_, id), row| {
                 lose(state, code, id, row, loss)
             });
         }
         Event::Ended(mut call) if row.flow.call.is_some() => {
             let size = row.followers().len() + 1;
-            return give_up(state, &report.runner, id, row, |state, code, (place, id), row| {
+            return give_up(state, leaving, id, row, |state, code, (place, id), row| {
                 let ran = batch::end_of_item(&mut call, place, size, &row);
                 end(state, code, id, row, ran)
             });
@@ -191,11 +205,16 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 ran.end = End::Cancelled;
             }
             let mut ran = Some(ran);
-            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
+            return give_up(state, leaving, id, row, |state, code, (_, id), row| {
                 end(state, code, id, row, ran.take().expect("it has no followers"))
             });
         }
-        event @ (Event::Lost | Event::LostBy(_)) => {
+        Event::Unstarted(_) if may_undo => {
+            return give_up(state, leaving, id, row, |state, code, (_, id), row| {
+                take_back(state, code, id, row)
+            });
+        }
+        event @ (Event::Lost | Event::LostBy(_) | Event::Unstarted(_)) => {
             let has_lost_instance = match event {
                 Event::LostBy(cause) => cause == LossCause::Instance,
                 _ => row.flow.slot.is_some(),
@@ -211,7 +230,7 @@ fn take(state: &mut State, report: Report, mut row: TaskRow) -> Result<(), Fault
                 _ => LostReason::Returned,
             };
             let loss = Loss { reason, may_have_started: row.state == TaskState::Running };
-            return give_up(state, &report.runner, id, row, |state, code, (_, id), row| {
+            return give_up(state, leaving, id, row, |state, code, (_, id), row| {
                 lose(state, code, id, row, loss)
             });
         }
@@ -258,18 +277,37 @@ fn backdate_start(attempt: &mut AttemptRow, now: Millis) {
     attempt.preparing_at = attempt.preparing_at.map(|at| at.min(started_at));
 }
 
+/// How an attempt leaves its runner.
+#[derive(Clone, Copy)]
+struct Leaving<'a> {
+    runner: &'a RunnerId,
+    /// Zero unless it has ended.
+    run: Millis,
+    is_unstarted: bool,
+}
+
 /// The runner has one task less. `becomes` says what is next for it and for its followers, each of
 /// which it gets with its place in the call.
 fn give_up(
     state: &mut State,
-    runner: &RunnerId,
+    Leaving { runner, run, is_unstarted }: Leaving<'_>,
     id: TaskId,
     row: TaskRow,
     mut becomes: impl FnMut(&mut State, &mut OpenCode, (usize, TaskId), TaskRow) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let missing = || Fault::corrupt("a task's runner is missing", id.0.to_be_bytes());
+    let mut code = state.code_of(&row)?;
+    let is_timed = state.is_at_least(ClusterVersion::V6);
     if state.is_at_least(ClusterVersion::V5) {
-        let release = |holder: &mut RunnerRow| slots::leave(holder, &row);
+        let release = |holder: &mut RunnerRow| {
+            if is_timed {
+                holder.note_run(&mut code.row, run);
+            }
+            if is_unstarted {
+                holder.ahead.stalled.insert(row.flow.slot);
+            }
+            slots::leave(holder, &row)
+        };
         let closed = state.update_row(&runner::key(runner), RunnerRow::decode, release)?;
         slots::count_closed(state, &row, closed.ok_or_else(missing)?)?;
     } else {
@@ -278,7 +316,6 @@ fn give_up(
         slots::release(state, &mut holder, &row)?;
         state.save_runner(runner, holder);
     }
-    let mut code = state.code_of(&row)?;
     let followers = row.followers().to_vec();
     becomes(state, &mut code, (0, id), row)?;
     state.save_code(&code)?;

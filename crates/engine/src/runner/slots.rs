@@ -8,7 +8,7 @@ use bessemer_model::work::{Capabilities, Resources, Sharing};
 
 use crate::fault::Fault;
 use crate::pool::standing::Pools;
-use crate::runner::resources;
+use crate::runner::{ahead, resources};
 use crate::state::State;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::TaskRow;
@@ -29,6 +29,11 @@ pub(super) enum Slot {
     Free(Option<Sharing>),
     /// The open shared slot with this number.
     Shared(u32, Sharing),
+    /// It waits in this lane of a worker, which has so many places.
+    Ahead {
+        lane: Option<u32>,
+        places: u32,
+    },
 }
 
 /// `None` if the runner has no slot for the task.
@@ -72,6 +77,10 @@ pub(super) fn take(
         task.resources = Resources::default();
     }
     match slot {
+        Slot::Ahead { lane, places } => {
+            ahead::take(runner, task, lane, places);
+            return Ok(());
+        }
         Slot::Shared(number, sharing) => {
             let threads = runner.threads();
             task.flow.own_concurrency = runner.shared.join(number, &sharing, threads);
@@ -89,6 +98,7 @@ pub(super) fn take(
             }
         }
     }
+    runner.ahead.stalled.remove(&task.flow.slot);
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_settings, take_settings};
 use crate::codec::work_fields::{put_settings_fields, take_settings_fields};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::ahead::RunTime;
 use crate::tables::batch::BatchWindow;
 use crate::tables::closed::Closed;
 use crate::tables::code_flow::CodeFlow;
@@ -38,6 +39,7 @@ const POLICY: u8 = 150;
 /// Added by format 6.
 const WINDOW: u8 = 245;
 const FOLLOWERS: u8 = 246;
+const RUN_TIME: u8 = 212;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CodeRow {
@@ -72,6 +74,8 @@ pub(crate) struct CodeRow {
     pub window: Option<BatchWindow>,
     /// Those of `running` that follow another task in a batch.
     pub followers: u64,
+    /// Of its recent tasks on workers.
+    pub run_time: RunTime,
 }
 
 /// Whether tasks were submitted before the code package existed (`code/unknown.rs`).
@@ -229,6 +233,7 @@ impl CodeRow {
         self.policy.put_field(&mut writer, POLICY);
         writer.field(WINDOW, self.window, BatchWindow::put);
         writer.number_field(FOLLOWERS, self.followers, 0);
+        writer.number_field(RUN_TIME, self.run_time.0.into(), 0);
         writer.finish()
     }
 
@@ -261,6 +266,9 @@ impl CodeRow {
             policy: CodePolicy::take_field(&mut reader, POLICY)?,
             window: reader.field(WINDOW, BatchWindow::take)?,
             followers: reader.number_field(FOLLOWERS, 0)?,
+            run_time: u32::try_from(reader.number_field(RUN_TIME, 0)?)
+                .map(RunTime)
+                .map_err(|_| reader.malformed())?,
         };
         reader.end()?;
         Ok(row)

@@ -33,9 +33,11 @@
 //! `function_history.rs` has `[` in `Row`, and `[`, `]` and `}` in `Index`. `task/once.rs` also has `-`
 //! and `]` in `Row`. `job.rs` has `}` in `Row`. `task/early_id.rs` has `_` in `Row`.
 //! `supersede.rs` has `~f` in `Index`, and `task/unfit.rs` has `~u`.
+//! `line.rs` has `!` in `Index`, and `!c`, `!p` and `!u` in `Row`. `rotation.rs` has `!k` and `!r` in `Row`.
 //! `limit.rs` has `(`, `)`, `<` and `{` in `Row`.
 
 pub mod activity;
+pub(crate) mod ahead;
 pub mod annotations;
 pub mod application;
 pub mod attempt;
@@ -58,6 +60,7 @@ pub mod job;
 pub mod journal;
 pub mod lane;
 pub mod limit;
+pub mod line;
 pub mod lineage;
 pub mod log;
 pub mod login;
@@ -75,6 +78,7 @@ pub mod queue;
 pub mod reference;
 pub mod refill;
 pub mod retry;
+pub mod rotation;
 pub mod route;
 pub mod runner;
 pub mod schedule;

@@ -15,6 +15,7 @@ use crate::codec::resources::{RESOURCES, put_beyond_memory, take_beyond_memory};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
+use crate::tables::ahead::Lookahead;
 use crate::tables::task::TaskRow;
 
 const VERSION: u8 = 1;
@@ -33,6 +34,7 @@ const MIXED: u8 = 141;
 const RENEWED_AT: u8 = 211;
 /// Once for each shared slot, if any of them has resources besides memory.
 const SLOT_RESOURCES: u8 = 242;
+const AHEAD: u8 = 212;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RunnerRow {
@@ -45,8 +47,8 @@ pub(crate) struct RunnerRow {
     /// How often it joined: grows with each sign of life.
     pub joins: u64,
     pub slots: u32,
-    /// Slots with a task in them, by number of its project; never 0, and in all never more than `slots` were when the
-    /// newest was placed.
+    /// Slots with a task in them, by number of its project; never 0. Only assignments ahead make them
+    /// more than `slots`.
     pub tasks: BTreeMap<u64, u32>,
     /// Whose tasks it takes.
     pub pools: Vec<PoolName>,
@@ -67,6 +69,7 @@ pub(crate) struct RunnerRow {
     pub shares_graces: bool,
     /// The highest `GraceRequest::clock` of its present start, so no grant was for a later one.
     pub renewed_at: Millis,
+    pub ahead: Lookahead,
 }
 
 /// One that never joined: as if it was lost before its first incarnation.
@@ -89,6 +92,7 @@ impl Default for RunnerRow {
             grace: None,
             shares_graces: false,
             renewed_at: Millis::ZERO,
+            ahead: Lookahead::default(),
         }
     }
 }
@@ -224,6 +228,7 @@ impl RunnerRow {
             class.iter().for_each(|number| writer.var((*number).into()));
         });
         writer.number_field(RENEWED_AT, self.renewed_at.0, 0);
+        self.ahead.put_field(&mut writer, AHEAD);
         put_beyond_memory(&mut writer, RESOURCES, &self.requested);
         let slots = || self.shared.0.iter().map(|slot| &slot.resources);
         if slots().any(|it| !it.beyond_memory().is_empty()) {
@@ -256,9 +261,11 @@ impl RunnerRow {
             grace: reader.field(GRACE, Reader::var)?.map(Millis),
             shares_graces: reader.flag_field(SHARES_GRACES)?,
             renewed_at: Millis::ZERO,
+            ahead: Lookahead::default(),
         };
         take_mixed(&mut reader, &mut row.shared)?;
         row.renewed_at = Millis(reader.number_field(RENEWED_AT, 0)?);
+        row.ahead = Lookahead::take_field(&mut reader, AHEAD)?;
         take_beyond_memory(&mut reader, RESOURCES, &mut row.requested)?;
         take_slot_resources(&mut reader, &mut row.shared)?;
         reader.end()?;
@@ -312,7 +319,9 @@ fn take_mixed(reader: &mut Reader<'_>, slots: &mut SharedSlots) -> Result<(), De
         slot.mixed.get_or_insert_default().insert(concurrency, tasks);
     }
     let adds_up = |slot: &OpenSlot| {
-        slot.classes().all(|(concurrency, tasks)| (1..=concurrency).contains(&tasks))
+        // Tasks that are assigned ahead exceed the concurrency of a slot that is not mixed.
+        let tasks_max = |concurrency| if slot.mixed.is_some() { concurrency } else { u32::MAX };
+        slot.classes().all(|(concurrency, tasks)| (1..=tasks_max(concurrency)).contains(&tasks))
             && slot.classes().map(|(_, tasks)| u64::from(tasks)).sum::<u64>()
                 == u64::from(slot.tasks)
     };

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bessemer_model::work::task_group::GroupLink;
-use bessemer_model::work::{Cost, EarlyId, GrantedGrace, RetryHint, Terms};
+use bessemer_model::work::{Ahead, Cost, EarlyId, GrantedGrace, RetryHint, Terms};
 use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
@@ -53,6 +53,7 @@ const PERMITS: [u8; 2] = [150, 154];
 const INHERITS_KEY: u8 = 155;
 /// Added by format 6. It follows `GRACE`.
 const GRANTED_GRACE: u8 = 210;
+const AHEAD: u8 = 212;
 /// Added by format 6.
 const JOB: u8 = 158;
 const STREAM_BYTES: u8 = 244;
@@ -201,6 +202,10 @@ impl TaskFlow {
             [grace.min, grace.max, grace.run_max].iter().for_each(|time| writer.var(time.0));
             writer.option_var(grace.started_at.map(|at| at.0));
         });
+        writer.field(AHEAD, self.terms.ahead, |writer, ahead| {
+            writer.var(ahead.number);
+            writer.var(ahead.places.into());
+        });
         writer.field(UNREGISTERED, self.unregistered, |writer, own| {
             writer.u8(own.inherits_priority.into());
             writer.option_var(own.expires_at.map(|at| at.0));
@@ -253,6 +258,9 @@ impl TaskFlow {
                         run_max: Millis(reader.var()?),
                         started_at: reader.option_var()?.map(Millis),
                     })
+                })?,
+                ahead: reader.field(AHEAD, |reader| {
+                    Ok(Ahead { number: reader.var()?, places: reader.var32()? })
                 })?,
             },
             unregistered: reader.field(UNREGISTERED, |reader| {

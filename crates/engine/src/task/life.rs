@@ -27,6 +27,7 @@ use crate::stats::tasks as stats;
 use crate::step::journal;
 use crate::tables::batch::BatchCall;
 use crate::tables::code;
+use crate::tables::line::Line;
 use crate::tables::log::LogSpan;
 use crate::tables::number_at;
 use crate::tables::source::Source;
@@ -36,7 +37,7 @@ use crate::tables::timer::Timer;
 use crate::task::keys::{self, Exit};
 use crate::task::lost::{self, Loss};
 use crate::task::{
-    abort, backoff, by_message, cancel, chain, expiry, family, history, log, once, retry_of,
+    abort, backoff, by_message, cancel, chain, expiry, family, history, lines, log, once, retry_of,
     source, spans, suspension, unfit, unique,
 };
 
@@ -241,6 +242,7 @@ fn wait(
         aim::watch(state, id, row)?;
     }
     code.row.waiting += 1;
+    lines::mark_arrival(state, code, row);
     window::entered(state, code, row);
     row.flow.call = None;
     state.effects.add(Effect::TasksWaiting);
@@ -263,6 +265,7 @@ fn leave_line(
     row.closed = row.closed_at(state.closed(code)?.after(of_key));
     code.row.waiting -= 1;
     state.rows.delete(Table::Index, task::waiting_key(code.id, row, id));
+    lines::mark(state, code.id, Line::of(row));
     window::left(state, code, row, exit)
 }
 
@@ -411,6 +414,7 @@ fn hand_back(
     permits::release(state, row)?;
     if let Some(holder) = row.holder() {
         state.rows.delete(Table::Index, task::held_key(&holder.runner, id));
+        lines::touch_runner(state, &holder.runner);
     }
     count_running(state, row, -1)?;
     (row.flow.slot, row.flow.own_concurrency, row.flow.terms) = (None, None, Terms::default());
@@ -442,17 +446,46 @@ pub(crate) fn lose(
     spans::ended(state, id, &row);
     // What it said of itself was of that attempt. Its log stays, before that of the next: there is no
     // other trace of a machine that is gone.
+    wait_again(state, code, id, &mut row)?;
+    state.save_task(id, row);
+    Ok(())
+}
+
+/// Undoes an assignment ahead that has not started. The caller counts it at its runner.
+pub(crate) fn take_back(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    mut row: TaskRow,
+) -> Result<(), Fault> {
+    hand_back(state, code, id, &mut row)?;
+    row.attempts.pop();
+    // Its function may have left the workers, and then `wait` sets this timer anew.
+    aim::forget(state, id, &mut row);
+    wait_again(state, code, id, &mut row)?;
+    if row.cancelled || link::is_cancelled(state, row.project, &row.flow.reference)? {
+        return finish(state, code, id, row, cancel::ran(""));
+    }
+    state.save_task(id, row);
+    Ok(())
+}
+
+/// Queues a task that was handed back. The caller saves it.
+fn wait_again(
+    state: &mut State,
+    code: &mut OpenCode,
+    id: TaskId,
+    row: &mut TaskRow,
+) -> Result<(), Fault> {
     (row.percent, row.message) = (0, "".into());
     row.state = TaskState::Waiting;
     if code.row.revision_for(row.revision) != row.revision || row.flow.steps.has_waited {
-        need(state, &row, -1)?;
-        code.row.apply_move(&mut row);
-        suspension::follow_newest(state, code, &mut row)?;
-        need(state, &row, 1)?;
+        need(state, row, -1)?;
+        code.row.apply_move(row);
+        suspension::follow_newest(state, code, row)?;
+        need(state, row, 1)?;
     }
-    wait(state, code, id, &mut row)?;
-    state.save_task(id, row);
-    Ok(())
+    wait(state, code, id, row)
 }
 
 /// Takes a task without an end out of where it is.

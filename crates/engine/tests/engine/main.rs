@@ -3,6 +3,7 @@
 //! `BESSEMER_TESTS=full` runs the random and the large ones at full size (in the release profile).
 
 mod activity;
+mod ahead;
 mod applications;
 mod budget;
 mod busy_upgrades;
@@ -27,6 +28,7 @@ mod leftovers;
 mod lifecycle;
 mod limit_words;
 mod lineage;
+mod lines;
 mod long_delays;
 mod maintenance;
 mod mixed_operations;

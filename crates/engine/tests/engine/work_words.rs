@@ -20,6 +20,7 @@
 //! work q@a/1 q@b/1                             the next message of a queue
 //! report t1.1@a/1 preparing|running|lost|complete|error|timeout|cancelled [a_message]
 //! report t1.1@a/1 running 5+3               steps in ms: code, create, release, run; also of an end
+//! report t1.1@a/1 unstarted 3               returns the worker's third assignment ahead
 //! report t1.1@a/1 logged 0 text             from a byte of the attempt's log on
 //! env t1   lines                               what a worker is told of its message; queues that wait
 //! task t1   timeline t1   explain t1   log t1   log t1 from 5   history   tasks   codes   schedules   unplanned   runners   startable
@@ -331,6 +332,7 @@ fn report(world: &World, attempt: &str, said: &str, rest: &[&str]) -> Report {
         "pinned" => Event::Pinned(rest[0].into()),
         "running" => Event::Running(took(rest)),
         "lost" => Event::Lost,
+        "unstarted" => Event::Unstarted(number(rest[0])),
         "lost-lease" => Event::LostBy(bessemer_model::work::LossCause::Lease),
         "lost-tunnel" => Event::LostBy(bessemer_model::work::LossCause::Tunnel),
         "lost-instance" => Event::LostBy(bessemer_model::work::LossCause::Instance),
@@ -566,8 +568,7 @@ pub fn look(world: &mut World, words: &[&str]) -> Option<String> {
         ["startable"] => {
             let pools = BTreeSet::from([PoolName::new("default")]);
             let codes =
-                read_waiting::startable(&view, CodeId(0), 100, 3, &pools, &|_, _, _, _| Ok(false))
-                    .unwrap();
+                crate::lines::startable(&view, 100, 3, &pools, &|_, _, _, _| Ok(false)).unwrap();
             let mut lines = Vec::new();
             for code in codes {
                 let names: Vec<String> =

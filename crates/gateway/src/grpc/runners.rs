@@ -161,7 +161,7 @@ struct Lists {
     with_jobs: bool,
     /// The attempts that the runner knows. The first list has no jobs: after a reconnect, its
     /// attempts are running already.
-    listed: Option<BTreeSet<(TaskId, u32)>>,
+    listed: Option<BTreeSet<(u64, TaskId, u32)>>,
 }
 
 impl Lists {
@@ -172,7 +172,7 @@ impl Lists {
             && let Some(listed) = &self.listed
         {
             for held in &tasks {
-                if listed.contains(&(held.task, held.attempt)) {
+                if listed.contains(&held.key()) {
                     continue;
                 }
                 let Some(job) = self.held.job(held).await.map(shapes::job_of) else { continue };
@@ -187,7 +187,7 @@ impl Lists {
         if !partial {
             listed.clear();
         }
-        listed.extend(tasks.iter().map(|it| (it.task, it.attempt)));
+        listed.extend(tasks.iter().map(|it| it.key()));
         let members = (!partial).then(|| self.service.member_addresses());
         let member_addresses =
             members.filter(|members| *members != self.members).unwrap_or_default();

@@ -129,7 +129,10 @@ impl Model {
             (WorkCommand::ReportAttempts { reports }, WorkOutcome::Reported { accepted }) => {
                 for (report, accepted) in reports.iter().zip(accepted) {
                     if *accepted
-                        && matches!(report.event, Event::Ended(_) | Event::Lost | Event::LostBy(_))
+                        && matches!(
+                            report.event,
+                            Event::Ended(_) | Event::Lost | Event::LostBy(_) | Event::Unstarted(_)
+                        )
                     {
                         current.remove(&report.task);
                     }

@@ -14,7 +14,7 @@ use crate::work::login::SealedLogin;
 use crate::work::message::{MessageSlot, MessageTask};
 use crate::work::pool::PoolSettings;
 use crate::work::reference::ReferenceChange;
-use crate::work::runner::{Assignment, Event, Report};
+use crate::work::runner::{Assignment, Event, LossCause, Report};
 use crate::work::schedule::{NewSchedule, Plan};
 use crate::work::share::Share;
 use crate::work::step::{Step, StepCommand};
@@ -236,7 +236,9 @@ impl WorkCommand {
                 ClusterVersion::V6
             }
             WorkCommand::ReportAttempts { reports }
-                if reports.iter().any(|it| it.event == Event::LostBy(super::LossCause::Tunnel)) =>
+                if reports.iter().any(|it| {
+                    matches!(it.event, Event::LostBy(LossCause::Tunnel) | Event::Unstarted(_))
+                }) =>
             {
                 ClusterVersion::V6
             }

@@ -7,7 +7,7 @@
 use crate::limits::RUNNER_LEASE;
 use crate::rejection::Rejection;
 use crate::units::{Millis, TimeSpan};
-use crate::work::{Capabilities, CodeSettings};
+use crate::work::{Ahead, Capabilities, CodeSettings};
 
 /// The longest `disconnect_grace`.
 pub const GRACE_MAX: Millis = Millis::from_secs(86_400);
@@ -58,6 +58,8 @@ pub struct Terms {
     /// The fixed grace of a runner without a `GraceRequest`. It is zero if `granted` is set.
     pub grace: Millis,
     pub granted: Option<GrantedGrace>,
+    /// Set if it was assigned ahead, and must wait for a place.
+    pub ahead: Option<Ahead>,
 }
 
 /// A grace that each committed join grants anew.
@@ -104,13 +106,14 @@ impl Terms {
                 confirms_start: at_most_once || explicit > Some(Millis::ZERO),
                 grace: Millis::ZERO,
                 granted: Some(GrantedGrace { min, max, run_max, started_at: None }),
+                ahead: None,
             };
         }
         // A runner without defaults is too old to follow any terms.
         let Some(defaults) = runner.and_then(|it| it.graces) else { return Terms::default() };
         let grace =
             own.unwrap_or(if at_most_once { defaults.at_most_once } else { defaults.rerun });
-        Terms { confirms_start: at_most_once || grace > Millis::ZERO, grace, granted: None }
+        Terms { confirms_start: at_most_once || grace > Millis::ZERO, grace, ..Terms::default() }
     }
 
     /// Notes the recorded start, by the runner's clock. Only the first one counts.

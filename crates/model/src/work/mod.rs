@@ -2,6 +2,7 @@
 //!
 //! Not here: queues, but for their messages that become tasks. All of it is asked for through `Command::Work`.
 
+pub mod ahead;
 pub mod application;
 mod architecture;
 pub mod batch;
@@ -41,6 +42,7 @@ pub mod warm;
 pub mod worker;
 pub mod worker_version;
 
+pub use ahead::Ahead;
 pub use architecture::Architecture;
 pub use batch::{BatchView, Batching};
 pub use bounds::Bounds;

@@ -74,6 +74,15 @@ pub struct HeldTask {
     /// Its project's egress settings exclude this runner: it is to be stopped and given back.
     pub evicted: bool,
     pub terms: Terms,
+    /// The number of its shared slot; `None` if it runs alone.
+    pub slot: Option<u32>,
+}
+
+impl HeldTask {
+    /// Identifies the assignment. Those that must wait for a place sort last, and in their order.
+    pub fn key(&self) -> (u64, TaskId, u32) {
+        (self.terms.ahead.map_or(0, |ahead| ahead.number), self.task, self.attempt)
+    }
 }
 
 /// What is needed to run a task.
@@ -232,6 +241,9 @@ pub enum Event {
     /// As `Lost`, where the cluster would assume the other cause: the lease of an attempt in a
     /// shared slot has ended, or the instance of a lone attempt has. Needs cluster version 5.
     LostBy(LossCause),
+    /// The assignment with this `Ahead::number` found no place in time, and will never start. The
+    /// task waits again as if it had not been assigned. Needs cluster version 6.
+    Unstarted(u64),
 }
 
 /// Why a runner has given up a running attempt.

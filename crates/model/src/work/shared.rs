@@ -2,8 +2,8 @@
 //! need cluster version 4. The engine and placement both choose a slot by these rules.
 //!
 //! Invariants: the tasks of an open slot are all of one `Process`; it has at most N tasks whose
-//! concurrency is N, and only a mixed slot has tasks of several concurrencies; the shared slots of a
-//! runner have at most `RUNNER_SHARED_TASKS_MAX` tasks.
+//! concurrency is N, besides those assigned ahead; only a mixed slot has tasks of several
+//! concurrencies; the shared slots of a runner have at most `RUNNER_SHARED_TASKS_MAX` tasks.
 
 use std::collections::BTreeMap;
 
@@ -200,6 +200,13 @@ impl SharedSlots {
             *mixed.entry(own).or_default() += 1;
         }
         Some(own).filter(|own| *own != slot.concurrency)
+    }
+
+    /// Adds a task that is assigned ahead to a slot that is not mixed.
+    pub fn join_ahead(&mut self, number: u32) {
+        let index = self.index(number);
+        assert!(self.0[index].mixed.is_none(), "a mixed slot takes no task ahead");
+        self.0[index].tasks += 1;
     }
 
     /// Removes a task, for which `join` returned `own`. Returns the slot if that was its last task.

@@ -2,6 +2,8 @@
 
 use bessemer_model::work::{Resource, Resources, RunnerResources, VolumeGrant};
 
+use bessemer_model::work::{Ahead, GrantedGrace, HeldTask};
+
 use super::*;
 
 fn runner() -> RunnerId {
@@ -60,7 +62,9 @@ fn what_is_offered_and_held_reads_back_as_it_was() {
                 run_max: Millis(3),
                 started_at: Some(Millis(5)),
             }),
+            ahead: cancelled.then_some(Ahead { number: 6, places: 7 }),
         },
+        slot: cancelled.then_some(0),
     };
     let tasks = vec![held(true), held(false)];
     assert_eq!(list(list_of(tasks.clone())), tasks);
@@ -168,6 +172,7 @@ fn reports_read_back_as_they_were() {
         Event::LostBy(LossCause::Lease),
         Event::LostBy(LossCause::Instance),
         Event::LostBy(LossCause::Tunnel),
+        Event::Unstarted(6),
     ];
     let of =
         |event| Report { task: TaskId(1), attempt: 2, runner: runner(), incarnation: 3, event };

@@ -40,6 +40,7 @@ impl Dispatcher for Cluster {
                     cancelled,
                     evicted,
                     terms: Default::default(),
+                    slot: None,
                 };
                 *self.held.lock().unwrap() = vec![task];
             }

@@ -125,6 +125,7 @@ impl HeldStream for List {
                 cancelled,
                 evicted,
                 terms: Default::default(),
+                slot: None,
             }])
         })
     }

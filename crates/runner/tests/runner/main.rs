@@ -1,5 +1,6 @@
 //! The crate's integration tests, in one binary so that they are linked once.
 
+mod ahead;
 mod drains;
 mod graces;
 mod leases;

@@ -66,6 +66,7 @@ impl HeldStream for Lists {
                 cancelled,
                 evicted,
                 terms: Default::default(),
+                slot: None,
             }])
         })
     }

@@ -62,6 +62,7 @@ impl HeldStream for Cluster {
                 cancelled: false,
                 evicted: false,
                 terms: Default::default(),
+                slot: None,
             };
             Some(Vec::from_iter((self.short_tasks && self.lists.is_multiple_of(2)).then_some(held)))
         })

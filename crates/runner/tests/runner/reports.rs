@@ -72,6 +72,7 @@ impl HeldStream for Scene {
             cancelled: false,
             evicted: false,
             terms: Default::default(),
+            slot: None,
         };
         Box::pin(async move {
             match std::mem::take(&mut self.tasks) {

@@ -197,6 +197,7 @@ pub(super) fn bound_report(report: &mut Report) {
         | Event::Awaiting(_)
         | Event::Pinned(_)
         | Event::Lost
-        | Event::LostBy(_) => {}
+        | Event::LostBy(_)
+        | Event::Unstarted(_) => {}
     }
 }

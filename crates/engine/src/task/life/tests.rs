@@ -28,6 +28,7 @@ fn code() -> OpenCode {
         waiting: 0,
         running: 0,
         followers: 0,
+        run_time: Default::default(),
         window: None,
         closed: Closed::default(),
         on_workers: false,

@@ -23,7 +23,7 @@ TIMER_STEP = "celery.worker.components:Timer"
 PROVIDED_STEPS = {"worker": TIMER_STEP, "consumer": "celery.worker.consumer:Connection"}
 NO_CONSUMER = "Remove it: Celery's consumer does not run."
 NO_EVENTS = "there are no Celery events, and the console shows tasks and workers"
-NO_PREFETCH = "a task goes only to an idle process or thread"
+NO_PREFETCH = "only short tasks are prefetched, and never behind a long one"
 REFUSED_SETTINGS = {
     "task_protocol": "Remove it to use protocol 2.",
     "worker_agent": NO_CONSUMER,

@@ -219,7 +219,7 @@ def revoked(app: Any, found: Workers, arguments: dict[str, Any]) -> dict[str, An
 
 REPLIES: dict[str, Callable[[Any, Workers, dict[str, Any]], dict[str, Any]]] = {
     "ping": lambda _app, found, _arguments: {node: {"ok": "pong"} for node in found},
-    # Workers do not prefetch.
+    # A task waits on a worker for milliseconds at most.
     "reserved": lambda _app, found, _arguments: {node: [] for node in found},
     "active": active,
     "active_queues": active_queues,
