@@ -455,6 +455,7 @@ impl Attempt {
         if order.wish != Wish::Run {
             return false;
         }
+        self.orders.announce_start(took.clock);
         events.push(Event::Running(took));
         let receipt = self.reporter.post(events).expect("there is an event");
         let (answered, unwanted) = (pin!(receipt.answered()), pin!(self.orders.unwanted()));

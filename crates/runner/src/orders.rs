@@ -48,6 +48,16 @@ struct State {
     wish: Wish,
     lease: Lease,
     terms: Terms,
+    /// The `Took::clock` of a start that was reported before it happens.
+    announced_start: Option<Millis>,
+}
+
+/// As `Order::granted_until`.
+fn granted_until(Lease { renewed_at, until }: Lease, terms: Terms) -> Duration {
+    match terms.granted.map(|grace| grace.length(clock(renewed_at))) {
+        None | Some(Millis::ZERO) => Duration::ZERO,
+        Some(grace) => until + Duration::from_millis(grace.0),
+    }
 }
 
 /// Written by the runner's loop, read by one attempt.
@@ -63,7 +73,7 @@ pub(crate) struct Orders {
 impl Orders {
     pub fn new(wish: Wish, lease: Lease, terms: Terms) -> Orders {
         Orders {
-            state: Mutex::new(State { wish, lease, terms }),
+            state: Mutex::new(State { wish, lease, terms, announced_start: None }),
             changed: AtomicWaker::new(),
             fixed_grace: Duration::from_millis(terms.grace.0),
             shares_process: AtomicBool::new(false),
@@ -84,17 +94,26 @@ impl Orders {
         now < granted_until || !self.fixed_grace.is_zero() && now < until + self.fixed_grace
     }
 
+    /// The attempt reports its start with this `Took::clock`, and starts only if that is accepted.
+    pub fn announce_start(&self, clock: Option<Millis>) {
+        self.lock().announced_start = clock;
+    }
+
+    /// Whether the attempt has a grace at `now` if its announced start was accepted. It never
+    /// starts otherwise, so it can be kept until the response arrives.
+    pub fn is_in_grace_if_accepted(&self, now: Duration) -> bool {
+        let State { lease, mut terms, announced_start, .. } = *self.lock();
+        terms.record_start(announced_start);
+        now < granted_until(lease, terms)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn newest(&self) -> Order {
-        let State { wish, lease: Lease { renewed_at, until }, terms } = *self.lock();
-        let granted_until = match terms.granted.map(|grace| grace.length(clock(renewed_at))) {
-            None | Some(Millis::ZERO) => Duration::ZERO,
-            Some(grace) => until + Duration::from_millis(grace.0),
-        };
-        Order { wish, until, granted_until }
+        let State { wish, lease, terms, .. } = *self.lock();
+        Order { wish, until: lease.until, granted_until: granted_until(lease, terms) }
     }
 
     /// What is gone stays gone, and a worker that is being given back is not resumed.

@@ -431,6 +431,7 @@ impl Runner {
         for orders in self.known.values() {
             // Ending an attempt in a shared process would end the others there too.
             let is_kept = orders.is_in_grace(now)
+                || orders.is_in_grace_if_accepted(now)
                 || has_grace && orders.shares_process();
             if !is_kept || mutants::on(Mutant::GraceNotApplied) {
                 orders.wish(Wish::Gone);

@@ -27,8 +27,12 @@ struct Plan {
     prepared_at: u64,
     /// The cluster has given the task to another runner, but its list does not show that yet.
     refuses_start: bool,
+    /// The first second in which the response to an applied report arrives.
+    responds_at: u64,
     /// The attempt has a default grace, runs for this many seconds, and confirms no start.
     ordinary_secs: Option<u64>,
+    /// It confirms its start nevertheless, as with `at_most_once`.
+    confirms_start: bool,
     /// The machine blocks its tasks' connections when the lease ends.
     leases_egress: bool,
     fails: bool,
@@ -92,6 +96,9 @@ impl Dispatcher for Scene {
                     _ => "reported lost",
                 });
             }
+            while self.second() < self.plan.responds_at {
+                self.runtime.sleep(TICK).await;
+            }
             Ok(vec![!self.plan.refuses_start; reports.len()])
         })
     }
@@ -109,14 +116,23 @@ impl HeldStream for Scene {
             let terms = Terms {
                 confirms_start: true,
                 grace: Millis::from_secs(self.plan.grace_secs),
-                granted: None,
+                ..Terms::default()
             };
             let (min, max, run_max) = (DEFAULT_GRACE_MIN, DEFAULT_GRACE_MAX, Millis(3_600_000));
             let granted = Some(GrantedGrace { min, max, run_max, started_at: None });
-            let terms =
-                self.plan.ordinary_secs.map_or(terms, |_| Terms { granted, ..Terms::default() });
+            let confirms_start = self.plan.confirms_start;
+            let ordinary = Terms { granted, confirms_start, ..Terms::default() };
+            let terms = self.plan.ordinary_secs.map_or(terms, |_| ordinary);
             let (task, cancelled, evicted) = (TaskId(1), false, false);
-            let held = HeldTask { task, attempt: 1, incarnation: 1, cancelled, evicted, terms };
+            let held = HeldTask {
+                task,
+                attempt: 1,
+                incarnation: 1,
+                cancelled,
+                evicted,
+                terms,
+                slot: None,
+            };
             Some(Vec::from_iter(is_held.then_some(held)))
         })
     }
@@ -230,6 +246,20 @@ async fn a_task_starts_only_after_the_cluster_has_accepted_that() {
 async fn a_start_waits_for_the_end_of_an_outage() {
     let seen = run(Plan { grace_secs: 60, outage: 1..20, prepared_at: 5, ..Plan::default() }).await;
     assert_eq!(seen, "reported running at 20, started at 20, done at 50, reported end at 50");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_that_overtakes_the_confirmation_of_a_start_does_not_lose_the_task() {
+    let plan = Plan { ordinary_secs: Some(30), confirms_start: true, ..Plan::default() };
+    let late = Plan { outage: 1..20, responds_at: 25, ..plan.clone() };
+    let seen = run(late.clone()).await;
+    assert_eq!(seen, "reported running at 0, started at 25, done at 55, reported end at 55");
+    // The start was refused, or its grace was over before the join.
+    let expired = Plan { outage: 1..80, responds_at: 85, ..plan };
+    for plan in [Plan { refuses_start: true, ..late }, expired] {
+        let seen = run(plan).await;
+        assert!(seen.starts_with("reported running at 0, reported lost"), "{seen}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
