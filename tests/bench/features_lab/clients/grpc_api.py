@@ -51,8 +51,7 @@ class Grpc(Client):
         return [job for response in responses for job in response.ids]
 
     def result(self, job: Any) -> Any:
-        self.call("GetTask", task=job, wait_ms=WAIT_MS)
-        return json.loads(self.call("GetTaskResult", task=job).body)
+        return json.loads(self.call("GetTaskResult", task=job, wait_ms=WAIT_MS).body)
 
     def invoke(self, function: str, argument: Any) -> Any:
         request = {"code": function, "payload": payload([argument]).encode(), "wait_ms": WAIT_MS}

@@ -41,8 +41,7 @@ class Http(Client):
         return [job for response in responses for job in response["ids"]]
 
     def result(self, job: Any) -> Any:
-        self.call("GET", f"/tasks/{job}?wait_ms={WAIT_MS}")
-        return self.call("GET", f"/tasks/{job}/result")
+        return self.call("GET", f"/tasks/{job}/result?wait_ms={WAIT_MS}")
 
     def invoke(self, function: str, argument: Any) -> Any:
         path = f"/codes/{function}/invoke?wait_ms={WAIT_MS}"
