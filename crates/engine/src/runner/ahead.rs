@@ -6,7 +6,6 @@
 //! always finds a free place; a returned task has no trace of the assignment.
 
 use bessemer_model::Millis;
-use bessemer_model::limits::{RUNNER_SHARED_TASKS_MAX, RUNNER_SLOTS_MAX};
 use bessemer_model::work::shared::OpenSlot;
 use bessemer_model::work::{Ahead, CodeLimits, CodeSettings, Sharing, TaskState, Terms};
 use bessemer_seam::mutants::{self, Mutant};
@@ -19,6 +18,9 @@ use crate::tables::usage::WorkUsage;
 
 /// A larger payload takes too long to send for a task that may come back.
 const PAYLOAD_BYTES_MAX: u32 = 16 << 10;
+/// A worker with this many tasks fills log entries anyway. More only take longer to come around,
+/// by which time their rows have left the CPU's caches.
+const TASKS_MAX: u32 = 256;
 
 impl RunnerRow {
     /// Whether it is a worker that runs short tasks, and has a lane that could take one more.
@@ -29,22 +31,24 @@ impl RunnerRow {
             && self.capabilities.as_ref().is_some_and(|it| it.grace_request.is_some())
             && !self.lost
             && self.offered() > 0
+            && self.held() < TASKS_MAX
             && (self.takes_lone(depth) || self.shared_lanes(depth).next().is_some())
+    }
+
+    fn held(&self) -> u32 {
+        self.used() + self.shared.extra_tasks()
     }
 
     /// Whether its processes take another task that runs alone.
     fn takes_lone(&self, depth: u32) -> bool {
         self.shared.0.is_empty()
             && !self.ahead.stalled.contains(&None)
-            && self.used() < self.slots.saturating_mul(depth + 1).min(RUNNER_SLOTS_MAX)
+            && self.used() < self.slots * (depth + 1)
     }
 
     fn shared_lanes(&self, depth: u32) -> impl Iterator<Item = &OpenSlot> {
-        // The rest is left for tasks that have a free thread.
-        let has_room = self.shared.tasks() < RUNNER_SHARED_TASKS_MAX / 2;
         self.shared.0.iter().filter(move |slot| {
-            has_room
-                && slot.mixed.is_none()
+            slot.mixed.is_none()
                 && slot.tasks < slot.concurrency.saturating_mul(depth + 1)
                 && !self.ahead.stalled.contains(&Some(slot.number))
         })
@@ -52,8 +56,7 @@ impl RunnerRow {
 
     /// Its tasks for each place. Of several workers, the lowest gets the next task.
     pub fn load_ahead(&self) -> u32 {
-        let tasks = self.used() + self.shared.extra_tasks();
-        (tasks << 10) / (self.slots * self.threads()).max(1)
+        (self.held() << 10) / (self.slots * self.threads()).max(1)
     }
 
     /// Notes the run of a task of this function, which has just ended on this runner. Runners

@@ -86,6 +86,13 @@ fn free_places_are_used_first_and_each_process_gets_its_share() {
 }
 
 #[test]
+fn a_worker_gets_none_ahead_once_it_has_256_tasks() {
+    let mut scene = Scene::new(2, 100);
+    scene.say(&format!("submit f {}", ["x"; 300].join(" ")));
+    assert_eq!(scene.attempts().len(), 256);
+}
+
+#[test]
 fn tasks_go_ahead_only_while_their_function_and_their_worker_have_short_runs() {
     Scene::new(1, 1).say("submit h a b c d").holds("a +b +c");
     let mut scene = Scene::new(1, 1);

@@ -74,7 +74,7 @@ fn assert_at_most(found: RowCounts, reads: u64, writes: u64) {
 
 #[test]
 fn the_row_operations_of_a_task_do_not_grow() {
-    assert_at_most(task_batch(), 1_441, 1_233);
+    assert_at_most(task_batch(), 1_442, 1_233);
 }
 
 #[test]

@@ -4,10 +4,10 @@
 //! A *lane* is a set of equal places on a worker: the threads of one shared slot, or all of its
 //! processes for tasks that run alone. It is named by `HeldTask::slot`.
 
-use std::time::Duration;
+use crate::units::Millis;
 
 /// An attempt that has not started this long after it reached its worker goes back.
-pub const AHEAD_WAIT_MAX: Duration = Duration::from_millis(20);
+pub const AHEAD_WAIT_MAX: Millis = Millis(20);
 
 /// The terms of an attempt that was assigned ahead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,6 +4,7 @@
 
 use std::future::pending;
 use std::pin::pin;
+use std::time::Duration;
 
 use bessemer_model::work::ahead::AHEAD_WAIT_MAX;
 use bessemer_model::work::{Event, Took};
@@ -31,7 +32,7 @@ impl Attempt {
     pub(super) fn deadline(&self) -> Deadline {
         let ahead =
             self.held.terms.ahead.filter(|_| !mutants::on(Mutant::AheadWaitsBehindLongTask));
-        Deadline(ahead.map(|_| self.shared.runtime.sleep(AHEAD_WAIT_MAX)))
+        Deadline(ahead.map(|_| self.shared.runtime.sleep(Duration::from_millis(AHEAD_WAIT_MAX.0))))
     }
 
     /// Completes when the attempt is no longer to be started.

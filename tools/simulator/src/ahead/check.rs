@@ -285,7 +285,8 @@ pub fn check_workers(observed: &Observed, findings: &mut Findings) {
 
 /// The end of an assignment's wait. Only a worker that cannot fetch the job may take longer.
 fn deadline(sighting: &Sighting) -> Option<Duration> {
-    sighting.taken_at.map(|at| at + AHEAD_WAIT_MAX).max(sighting.fetched_at).map(|at| at + SLACK)
+    let wait_max = Duration::from_millis(AHEAD_WAIT_MAX.0);
+    sighting.taken_at.map(|at| at + wait_max).max(sighting.fetched_at).map(|at| at + SLACK)
 }
 
 /// The worker with one place starts tasks in the order of their assignments, and starts none that
