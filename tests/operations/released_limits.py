@@ -109,8 +109,15 @@ class Limits(Workflows):
         return expected
 
     def check_an_hour_later(self) -> None:
+        # An attempt that the restarting node's runner returns would use up the rate for an hour.
+        for name in self.parts:
+            self.call("PATCH", f"{FROZEN}/limits/{name}-api", {"paused": True})
         super().check_an_hour_later()
         for name, part in self.parts.items():
+            probe = {"tasks": [{"code": f"{name}-unknown-0"}]}
+            [task] = self.call("POST", f"{ACTIVE}/tasks", probe)["ids"]
+            self.test.wait_complete(f"{ACTIVE}/tasks/{task}")
+            self.call("PATCH", f"{FROZEN}/limits/{name}-api", {"paused": False})
             self.test.assertEqual(self.result(part["rate_limited"]), {"text": name})
             self.test.assertEqual(self.result(part["mail"]["retry"]), "sent")
             self.test.wait_state(part["retention"]["success"], None)
