@@ -29,7 +29,7 @@ class AssigningAhead(WorkerTest):
         return (self.work / "started").read_text().splitlines()
 
     def check(self, threads):
-        """Blocks every thread after a run of short tasks, until a task behind them has come back."""
+        """Blocks every thread after short tasks, until a task behind them has come back."""
         (self.work / "tasks.py").write_text(PYTHON)
         (self.work / "started").touch()
         port = free_ports(1)
