@@ -23,6 +23,9 @@ const HEAP_BYTES_PER_BYTE: usize = 2048;
 /// The fixed part for a zip. The parser reserves a slot for each of the up to 65,535 entries that
 /// the end record claims, before it reads any; a valid package may need as much.
 const HEAP_BYTES_FIXED_ZIP: usize = 16 << 20;
+/// The fixed part for a gRPC call. tonic reserves the length that a frame announces, which may be
+/// 5 MiB for an authenticated runner. It touches that memory only as the bytes arrive.
+const HEAP_BYTES_FIXED_GRPC: usize = 6 << 20;
 
 /// Without `BESSEMER_TESTS=full`, one mutation in this many is run.
 const MUTATIONS_DIVISOR: u64 = 20;
@@ -62,7 +65,11 @@ pub fn check(
 pub fn bounded<T>(name: &str, input: &[u8], target: impl FnOnce(&[u8]) -> T) -> T {
     let mut told = None;
     let peak = peak_bytes(|| told = Some(target(input)));
-    let fixed = if name == "runner_package" { HEAP_BYTES_FIXED_ZIP } else { HEAP_BYTES_FIXED };
+    let fixed = match name {
+        "runner_package" => HEAP_BYTES_FIXED_ZIP,
+        "grpc" => HEAP_BYTES_FIXED_GRPC,
+        _ => HEAP_BYTES_FIXED,
+    };
     let most = fixed + HEAP_BYTES_PER_BYTE * input.len();
     assert!(peak <= most, "{} bytes took {peak} bytes of memory, {most} are allowed", input.len());
     told.expect("the target has run")
