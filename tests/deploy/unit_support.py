@@ -46,12 +46,10 @@ task_user = "nobody"
 """
 POOLS = {"bessemer": "default", "bessemer-runner": "dedicated"}
 CONTAINERS = {"container_engine": "/var/run/docker.sock", "task_user": ""}
-# A host with systemd joins cpuacct to cpu. In a container on another host it may be a hierarchy of
-# its own, from which systemd removes no cgroup. With cgroup v1, systemd may also keep the empty
-# cgroup of a stopped unit whose last process ended later.
+# With cgroup v1, systemd may keep the empty cgroup of a stopped unit whose last process ended later.
 LEFT = """
 pgrep --list-full --full 'shi[m] (guard|init)|^sleep (86399|infinity)' || true
-find /sys/fs/cgroup -type d -name 'bessemer*' ! -path '*/cpuacct/*' \\
+find /sys/fs/cgroup -type d -name 'bessemer*' \\
   ! -name bessemer.service ! -name bessemer-runner.service 2> /dev/null || true
 systemctl list-units --no-legend 'bessemer*'
 docker ps --all --format '{{.Names}} {{.Status}}'
