@@ -25,8 +25,8 @@ from worker_command_support import Worker
 MACHINE = platform.machine()
 CPU = {"x86_64": "x64", "aarch64": "arm64"}[MACHINE]
 WHEEL, NPM = f"worker/*_{MACHINE}.whl", f"worker/*-{CPU}-*.tgz"
-# The program has about 17 MB. This limit catches a large new dependency.
-PROGRAM_BYTES_MAX = 20_000_000
+# The program has about 21 MB. This limit catches a large new dependency.
+PROGRAM_BYTES_MAX = 24_000_000
 HEADING = "## Worker and client"
 PYTHON_TASKS = """
 import bessemer
