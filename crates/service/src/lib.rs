@@ -63,6 +63,7 @@ mod targets;
 mod tokens;
 mod traces;
 mod transactions;
+mod version_5;
 mod waiters;
 mod work;
 

@@ -7,11 +7,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bessemer_duties::{Desk, Keyring, Secrets};
-use bessemer_engine::{encode_request, read};
-use bessemer_model::work::TaskOptions;
+use bessemer_engine::read;
 use bessemer_model::{
     AttemptId, ClusterVersion, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection,
-    Request, RetryKey, WorkCommand,
+    Request, RetryKey,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -35,6 +34,7 @@ use crate::runner_addresses::RecentJoins;
 use crate::runner_tokens::RunnerTokens;
 use crate::scan::Pacer;
 use crate::traces::without_traces;
+use crate::version_5;
 use crate::waiters::Waiters;
 use crate::work::defaults::with_fallbacks;
 use crate::work::{Subject, Watched};
@@ -384,32 +384,14 @@ fn concerns_us(effect: &Effect) -> bool {
 pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) -> Request {
     let mut request = Request { project: project.clone(), retry: None, origin: None, command };
     if let Some(key) = key {
-        let hash =
-            with_fallbacks(&mut request, |request| without_traces(request, hash_without_early_ids));
+        let hash = with_fallbacks(&mut request, |request| {
+            without_traces(request, |request| version_5::hash(request))
+        });
         let mut request_hash = [0; 16];
         request_hash.copy_from_slice(&hash.as_bytes()[..16]);
         request.retry = Some(RetryKey { key: key.into(), request_hash });
     }
     request
-}
-
-/// A submit has an early id only inside a transaction, and may be repeated outside of one. It may
-/// also be repeated by a caller that cannot check its arguments.
-fn hash_without_early_ids(request: &mut Request) -> blake3::Hash {
-    fn tasks(request: &mut Request) -> impl Iterator<Item = &mut TaskOptions> {
-        let tasks: &mut [_] = match &mut request.command {
-            Command::Work(WorkCommand::SubmitTasks { tasks }) => tasks,
-            _ => &mut [],
-        };
-        tasks.iter_mut().map(|task| &mut task.options)
-    }
-    let take = |it: &mut TaskOptions| (it.early_id.take(), std::mem::take(&mut it.is_checked));
-    let taken: Vec<_> = tasks(request).map(take).collect();
-    let hash = blake3::hash(&encode_request(request));
-    for (options, taken) in tasks(request).zip(taken) {
-        (options.early_id, options.is_checked) = taken;
-    }
-    hash
 }
 
 /// The outcome was none of those the command can have: the two halves of the program disagree.

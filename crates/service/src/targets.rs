@@ -73,8 +73,9 @@ impl Service {
             }
             let version = self.groups.of_project(project).consensus.cluster().version;
             for subscriber in given {
-                // Below version 6, a subscriber acknowledges later unless it says otherwise.
-                subscriber.delivered_on_202.take_if(|on| !*on && version < ClusterVersion::V6);
+                if version < ClusterVersion::V6 {
+                    crate::version_5::lower_subscriber(subscriber);
+                }
                 subscriber.local = self.resolve(project, subscriber).await?;
             }
         }

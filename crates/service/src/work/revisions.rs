@@ -101,13 +101,13 @@ impl Service {
         let NewRevision { name, mut settings, mut upload, package, mut keep } = new;
         let allowed = caller.may_do(ScopedAction::Deploy, project, name.as_str());
         self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
-        // Version 5 cannot tell these values from omitted ones.
+        // The idempotency key covers it as it was given, whatever the cluster's version.
+        let keep_intent = keep.as_ref().map(|keep| format!("keep {}", keep.except.join("\0")));
         if self.version_of(project) < ClusterVersion::V6 {
-            settings.scheduling.retries.take_if(|retries| *retries == 0);
             if settings.scheduling.is_pinned() {
-                settings.scheduling.revision_policy = None;
                 keep.iter_mut().for_each(|keep| keep.except.push("revision_policy".into()));
             }
+            crate::version_5::lower_settings(&mut settings);
         }
         if let PackageChange::New(package) = package {
             // The command is authorized too, but a forbidden upload must not store its package.
@@ -133,13 +133,13 @@ impl Service {
             let intent = format!("package from {} {code}", revision.unwrap_or(0));
             request = derived(request, &intent, put(&name, settings.clone(), upload.clone()));
         }
-        if let Some(keep) = keep {
+        if let Some((keep, intent)) = keep.zip(keep_intent) {
             if let Some(previous) = &previous {
                 settings = kept(&keep, previous, settings, &mut upload);
             }
             settings.normalize_warm();
             let command = put(&name, settings, upload);
-            request = derived(request, &format!("keep {}", keep.except.join("\0")), command);
+            request = derived(request, &intent, command);
         }
         self.put_revision(caller, request, previous).await
     }

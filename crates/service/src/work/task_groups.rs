@@ -39,15 +39,8 @@ impl Service {
         mut command: TaskGroupCommand,
         key: Option<&str>,
     ) -> Result<(GroupOutcome, Option<GroupRow>), ServiceError> {
-        if let TaskGroupCommand::Create { members, .. } | TaskGroupCommand::Add { members, .. } =
-            &mut command
-        {
-            self.drop_unsupported_keys(project, members.iter_mut().map(|member| &mut member.task));
-        }
-        if let TaskGroupCommand::Create { group, .. } = &mut command
-            && self.version_of(project) < ClusterVersion::V6
-        {
-            group.callback_options = Default::default();
+        if self.version_of(project) < ClusterVersion::V6 {
+            crate::version_5::lower_group(&mut command);
         }
         // The idempotency key covers the name as it was given, and not the id.
         let mut request =

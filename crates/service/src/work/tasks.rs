@@ -119,7 +119,9 @@ impl Service {
         mut tasks: Vec<NewTask>,
         key: Option<&str>,
     ) -> Result<Vec<(TaskId, bool)>, ServiceError> {
-        self.drop_unsupported_keys(project, &mut tasks);
+        if self.version_of(project) < ClusterVersion::V6 {
+            tasks.iter_mut().for_each(crate::version_5::lower_task);
+        }
         submitted_each(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
     }
 
@@ -137,20 +139,6 @@ impl Service {
         }
         self.catch_up_for(project, freshness).await?;
         Ok(find()?)
-    }
-
-    /// The SDKs add inherited keys, early ids and `is_checked` by themselves, also while the cluster
-    /// is still at version 5. The tasks then get none of them, so that they are not refused.
-    pub(super) fn drop_unsupported_keys<'a>(
-        &self,
-        project: &ProjectId,
-        tasks: impl IntoIterator<Item = &'a mut NewTask>,
-    ) {
-        for NewTask { options, .. } in tasks {
-            if options.needs_version_6() && self.version_of(project) < ClusterVersion::V6 {
-                (options.inherited_key, options.early_id, options.is_checked) = Default::default();
-            }
-        }
     }
 
     /// Returns the task if `caller` may submit it, for `TaskResult::successor`.
