@@ -80,6 +80,8 @@ struct Replay<'a> {
     waiting: BTreeMap<TaskId, usize>,
     /// By priority, the key and the index of the newest assignment of `SINGLE`.
     turns: BTreeMap<Priority, (&'a str, usize)>,
+    /// The index of the newest assignment of another function.
+    foreign: Option<usize>,
     /// The accepted returns, by worker and `Ahead::number`.
     returns: BTreeSet<(usize, TaskId, u64)>,
     findings: Findings,
@@ -160,7 +162,12 @@ impl<'a> Replay<'a> {
             let new = self.tasks[*other].new;
             let is_next = match new.options.key == options.key {
                 true => **other < id,
-                false => own_turn.is_some_and(|index| **since <= index),
+                false => own_turn.is_some_and(|index| {
+                    // Tasks without a key alternate with the keys of all functions together, so a
+                    // start of another function can take the place of either side.
+                    let has_keys = !new.options.key.is_empty() && !options.key.is_empty();
+                    **since <= index && (has_keys || self.foreign < Some(index))
+                }),
             };
             new.priority > *priority || new.priority == *priority && is_next
         });
@@ -184,6 +191,9 @@ impl<'a> Replay<'a> {
         let new = task.new;
         if let (SINGLE, Some(priority)) = (new.code.as_str(), new.priority) {
             self.turns.insert(priority, (&new.options.key, index));
+        }
+        if new.code.as_str() != SINGLE {
+            self.foreign = Some(index);
         }
         self.waiting.remove(&id);
         self.assignments.push(assigned);

@@ -2,6 +2,7 @@
 //! take turns.
 //!
 //! It skips a proposal of the placer of which a part has failed, because that may be the single task.
+//! A single task that was cancelled has no turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl Client {
 }
 
 pub(super) fn check(log: &[Applied], findings: &mut Findings) {
-    let (mut is_v6, mut started) = (false, BTreeSet::new());
+    let (mut is_v6, mut started, mut cancelled) = (false, BTreeSet::new(), BTreeSet::new());
     // For each task, all tasks of its command, if that was first applied at version 6.
     let mut commands = BTreeMap::<TaskId, Option<&[TaskId]>>::new();
     for Applied { request, answer, .. } in log {
@@ -55,6 +56,9 @@ pub(super) fn check(log: &[Applied], findings: &mut Findings) {
                     commands.entry(*id).or_insert(is_v6.then_some(&ids[..]));
                 }
             }
+            (Command::Work(WorkCommand::CancelTask { task }), Ok(_)) => {
+                cancelled.insert(*task);
+            }
             (
                 Command::Work(WorkCommand::AssignTasks { assignments }),
                 Ok(Outcome::Work(WorkOutcome::Assigned { attempts })),
@@ -63,6 +67,7 @@ pub(super) fn check(log: &[Applied], findings: &mut Findings) {
                     if let Some(Some([backlog @ .., single])) = commands.get(&one.task)
                         && attempts.iter().all(Option::is_some)
                         && !started.contains(single)
+                        && !cancelled.contains(single)
                         && backlog.iter().any(|id| started.contains(id))
                     {
                         findings.count("keys took turns across functions", true);
