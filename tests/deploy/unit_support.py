@@ -46,7 +46,7 @@ task_user = "nobody"
 """
 POOLS = {"bessemer": "default", "bessemer-runner": "dedicated"}
 CONTAINERS = {"container_engine": "/var/run/docker.sock", "task_user": ""}
-# With cgroup v1, systemd may keep the empty cgroup of a stopped unit whose last process ended later.
+# With cgroup v1, systemd may keep a stopped unit's empty cgroup if its last process ended later.
 LEFT = """
 pgrep --list-full --full 'shi[m] (guard|init)|^sleep (86399|infinity)' || true
 find /sys/fs/cgroup -type d -name 'bessemer*' \\
