@@ -58,7 +58,9 @@ struct Shop {
     begun: BTreeMap<(TaskId, u32), Arc<Worker>>,
     /// Of those, how many another start of the runner has found.
     found: u64,
-    /// The runner was told to stop.
+    /// The runner was told to stop, and may drain first.
+    is_draining: bool,
+    /// The runner's drain is over, so it may end its attempts.
     is_stopping: bool,
 }
 
@@ -118,7 +120,7 @@ impl Backend for Workers {
 
     fn find(&self, boot: u64) -> BoxFuture<'_, Found> {
         let mut shop = self.shop.lock();
-        shop.is_stopping = false;
+        (shop.is_draining, shop.is_stopping) = (false, false);
         // Those that were abandoned are over.
         shop.begun.retain(|_, worker| worker.lock().finish != Some(None));
         let place = |((task, attempt), worker): (&(TaskId, u32), &Arc<Worker>)| {
@@ -201,6 +203,9 @@ impl Backend for Workers {
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
+        // A runner leaves before the end of its drain if its node's replica fails meanwhile.
+        let mut shop = self.shop.lock();
+        shop.is_stopping |= shop.is_draining;
         Box::pin(async {
             self.instances.close();
             let runs = |worker: &Arc<Worker>| worker.lock().finish.is_none();
@@ -542,6 +547,7 @@ impl Runners {
                 let (drain, clock) = (activity.clone(), runs.clone());
                 let stop = async move {
                     stopped.wait().await;
+                    shop.lock().is_draining = true;
                     for request in [Activity::drain, Activity::interrupt] {
                         if drains && !keeps {
                             request(&drain);
