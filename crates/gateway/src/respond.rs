@@ -355,6 +355,7 @@ fn status_of_rejection(rejection: &Rejection, door: DoorKind) -> StatusCode {
         | Rejection::MessageUnavailable { .. }
         | Rejection::MoveRunning { .. }
         | Rejection::EgressAddressTaken { .. }
+        | Rejection::ClusterUpgraded
         | Rejection::UpgradeRequired { .. } => StatusCode::CONFLICT,
         Rejection::ReservationRequired { .. }
         | Rejection::LengthOutOfRange { .. }

@@ -15,11 +15,14 @@ pub struct Origin {
     /// It came through the IronMQ API, so the queue and the subscribers that it creates get that
     /// protocol's defaults. Needs cluster version 6; below it, every request has those defaults.
     pub is_ironmq: bool,
+    /// The node had applied the upgrade to cluster version 6 when it prepared the request. Without
+    /// it, version 6 rejects a `PutQueue` with `ClusterUpgraded`.
+    pub is_for_version_6: bool,
 }
 
 impl Origin {
     pub fn min_version(&self) -> ClusterVersion {
-        if self.is_ironmq {
+        if self.is_ironmq || self.is_for_version_6 {
             return ClusterVersion::V6;
         }
         let is_new = |it: &AuditEvent| matches!(it.class, AuditClass::Bulk | AuditClass::SignIns);

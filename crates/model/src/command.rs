@@ -28,12 +28,19 @@ pub struct Request {
 }
 
 impl Request {
-    /// Refuses a request that a cluster at version `current` must not have in its log.
+    /// Refuses a request that a cluster at version `current` must not have in its log, or that it
+    /// would interpret differently than the node that prepared it.
     pub fn check_version(&self, current: ClusterVersion) -> Result<(), Rejection> {
         if let Some(required) = self.origin.as_deref().map(Origin::min_version)
             && current < required
         {
             return Err(Rejection::UpgradeRequired { required, current });
+        }
+        // Version 5 cannot express that a subscriber acknowledges later, or that a request came
+        // through the IronMQ API, so version 6 would replace both with its own defaults.
+        let is_outdated = self.origin.as_deref().is_some_and(|origin| !origin.is_for_version_6);
+        if is_outdated && current >= ClusterVersion::V6 && self.command.puts_queue() {
+            return Err(Rejection::ClusterUpgraded);
         }
         self.command.check_version(current)
     }
@@ -270,6 +277,14 @@ impl Command {
             return Err(Rejection::UpgradeRequired { required, current });
         }
         Ok(())
+    }
+
+    /// Whether it is or contains a `PutQueue`.
+    pub fn puts_queue(&self) -> bool {
+        match self {
+            Command::Transaction { commands } => commands.iter().any(Command::puts_queue),
+            command => matches!(command, Command::PutQueue { .. }),
+        }
     }
 
     /// Whether it adds messages, tasks, schedules or code. Only such a command is refused when the

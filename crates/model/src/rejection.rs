@@ -286,6 +286,8 @@ pub enum Rejection {
         required: ClusterVersion,
         current: ClusterVersion,
     },
+    /// The request was prepared for the previous cluster version. Its node proposes it again.
+    ClusterUpgraded,
 }
 
 impl Rejection {
@@ -376,6 +378,7 @@ impl Rejection {
             Rejection::EgressAddressMissing { .. } => "EgressAddressMissing",
             Rejection::EgressSetMissing { .. } => "EgressSetMissing",
             Rejection::UpgradeRequired { .. } => "UpgradeRequired",
+            Rejection::ClusterUpgraded => "ClusterUpgraded",
         }
     }
 }
@@ -604,6 +607,9 @@ impl fmt::Display for Rejection {
                 "This request needs cluster version {required}; the cluster is at version \
                  {current}. Upgrade every node, then run `bessemer cluster upgrade`"
             ),
+            Rejection::ClusterUpgraded => {
+                f.write_str("The cluster version was raised during this request. Send it again")
+            }
         }
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bessemer_duties::{Desk, Keyring, Secrets};
 use bessemer_engine::read;
 use bessemer_model::{
-    AttemptId, ClusterVersion, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection,
-    Request, RetryKey,
+    AttemptId, ClusterVersion, Command, Effect, Failure, Origin, Outcome, ProjectId, QueueName,
+    Rejection, Request, RetryKey,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -18,7 +18,7 @@ use bessemer_seam::kv::KvRead;
 use bessemer_seam::mutants::{self, Mutant};
 use bessemer_seam::runtime::SharedRuntime;
 
-use crate::audit::{self, AuditLimits};
+use crate::audit::{self, AuditLimits, Change};
 use crate::authorize::{TokenCache, hash};
 use crate::backups::Backups;
 use crate::caller::Caller;
@@ -203,18 +203,22 @@ impl Service {
             self.authorize_command(caller, &project, &request.command).await?;
             self.allow_shortening(caller, &project, &mut request.command)?;
             let consensus = &self.groups.of_project(&project).consensus;
-            let is_ironmq = caller.is_ironmq
-                && matches!(
-                    request.command,
-                    Command::PutQueue { .. } | Command::PostMessages { .. }
-                )
-                && consensus.cluster().version >= ClusterVersion::V6;
-            if !changes.is_empty() || caller.fence().is_some() || is_ironmq {
-                let audit = audit::events(caller, &changes, "ok");
-                request.origin =
-                    Some(Box::new(Origin { attempt: caller.fence(), audit, is_ironmq }));
+            let propose = |mut request: Request, is_for_version_6| {
+                request.origin = origin(caller, &request.command, &changes, is_for_version_6);
+                consensus.propose(request, self.options.patience)
+            };
+            let is_v6 = consensus.cluster().version >= ClusterVersion::V6;
+            if is_v6 || !request.command.puts_queue() {
+                return Ok(propose(request, is_v6).await?);
             }
-            Ok(consensus.propose(request, self.options.patience).await?)
+            let mut lowered = request.clone();
+            version_5::lower(&mut lowered.command);
+            match propose(lowered, false).await {
+                Err(Failure::Rejected(Rejection::ClusterUpgraded)) => {
+                    Ok(propose(request, true).await?)
+                }
+                outcome => Ok(outcome?),
+            }
         };
         let result = result.await;
         if let Err(error @ (ServiceError::Forbidden(_) | ServiceError::Rejected(_))) = &result
@@ -404,6 +408,25 @@ pub(crate) fn mismatched(command: &str) -> ! {
 /// `ProjectMissing`, as an error.
 pub(crate) fn project_missing(project: &ProjectId) -> ServiceError {
     ServiceError::Rejected(Rejection::ProjectMissing { project: project.clone() })
+}
+
+/// What the engine must know of the caller. A `PutQueue` always has an origin, so that the engine
+/// can tell for which cluster version it was prepared.
+fn origin(
+    caller: &Caller,
+    command: &Command,
+    changes: &[Change],
+    is_for_version_6: bool,
+) -> Option<Box<Origin>> {
+    // A post that the upgrade overtakes creates its queue without an expiration, which loses nothing.
+    let is_ironmq = is_for_version_6
+        && caller.is_ironmq
+        && matches!(command, Command::PutQueue { .. } | Command::PostMessages { .. });
+    let attempt = caller.fence();
+    (!changes.is_empty() || attempt.is_some() || is_ironmq || command.puts_queue()).then(|| {
+        let audit = audit::events(caller, changes, "ok");
+        Box::new(Origin { attempt, audit, is_ironmq, is_for_version_6 })
+    })
 }
 
 /// The origin of a request that is not audited.

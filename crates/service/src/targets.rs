@@ -11,8 +11,7 @@ use bessemer_model::limits::{DOWNSTREAM_MAX, SUBSCRIBERS_MAX};
 use bessemer_model::message::shortened;
 use bessemer_model::push::{Destination, Subscriber, SubscribersPatch};
 use bessemer_model::{
-    AuditClass, ClusterVersion, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection,
-    ScopedAction,
+    AuditClass, Command, Outcome, ProjectId, QueueName, QueuePatch, Rejection, ScopedAction,
 };
 
 use crate::audit::Change;
@@ -71,11 +70,7 @@ impl Service {
                 let why = format!("A queue has at most {SUBSCRIBERS_MAX} subscribers");
                 return Err(Rejection::setting(why).into());
             }
-            let version = self.groups.of_project(project).consensus.cluster().version;
             for subscriber in given {
-                if version < ClusterVersion::V6 {
-                    crate::version_5::lower_subscriber(subscriber);
-                }
                 subscriber.local = self.resolve(project, subscriber).await?;
             }
         }

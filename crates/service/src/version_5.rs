@@ -35,11 +35,11 @@ pub(crate) fn lower_settings(CodeSettings { scheduling, .. }: &mut CodeSettings)
 }
 
 /// At version 5, a subscriber acknowledges later unless it says otherwise.
-pub(crate) fn lower_subscriber(subscriber: &mut Subscriber) {
+fn lower_subscriber(subscriber: &mut Subscriber) {
     subscriber.delivered_on_202.take_if(|on| !*on);
 }
 
-fn lower(command: &mut Command) {
+pub(crate) fn lower(command: &mut Command) {
     match command {
         Command::Transaction { commands } => commands.iter_mut().for_each(lower),
         Command::PutQueue { patch, .. } => {

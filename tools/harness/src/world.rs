@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_model::{ProjectId, Quota, Role};
+use bessemer_model::{ClusterVersion, ProjectId, Quota, Role};
 use bessemer_service::{GroupRole, Options, Service, SignInPolicy};
 
 use crate::node::TestNode;
@@ -24,7 +24,14 @@ impl World {
     }
 
     pub fn with(quota: Quota) -> World {
-        let node = TestNode::new();
+        World::over(TestNode::new(), quota)
+    }
+
+    pub fn at_version(version: ClusterVersion) -> World {
+        World::over(TestNode::at_version(version), Quota::default())
+    }
+
+    fn over(node: Arc<TestNode>, quota: Quota) -> World {
         let project = node.create_project("p", quota);
         let roles = [("readers", "p", Role::Reader), ("others", "other", Role::Owner)];
         let roles = roles.map(|(group, project, role)| GroupRole {

@@ -37,7 +37,7 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     request.check_version(state.core.cluster.version)?;
     let Request { project, retry, origin, command } = request;
     notify::guard(state, &project, &command)?;
-    let Origin { attempt, audit, is_ironmq } = origin.map(|origin| *origin).unwrap_or_default();
+    let Origin { attempt, audit, is_ironmq, .. } = origin.map(|origin| *origin).unwrap_or_default();
     (state.attempt, state.is_ironmq) = (attempt, is_ironmq);
     state.is_outbox_row = retry.as_ref().is_some_and(|retry| retry.is_of_outbox());
     if let Some(attempt) = attempt {

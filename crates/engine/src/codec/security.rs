@@ -236,8 +236,9 @@ pub(crate) fn take_sign_in(reader: &mut Reader<'_>) -> Result<SignInRecord, Deco
     })
 }
 
-pub(crate) fn put_origin(writer: &mut Writer, Origin { attempt, audit, is_ironmq }: &Origin) {
-    put_flags(writer, [attempt.is_some(), *is_ironmq]);
+pub(crate) fn put_origin(writer: &mut Writer, origin: &Origin) {
+    let Origin { attempt, audit, is_ironmq, is_for_version_6 } = origin;
+    put_flags(writer, [attempt.is_some(), *is_ironmq, *is_for_version_6]);
     if let Some(AttemptId { task, number }) = attempt {
         writer.fixed(task.0);
         writer.var(u64::from(*number));
@@ -246,12 +247,12 @@ pub(crate) fn put_origin(writer: &mut Writer, Origin { attempt, audit, is_ironmq
 }
 
 pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Origin, DecodeError> {
-    let [has_attempt, is_ironmq] = take_flags(reader)?;
+    let [has_attempt, is_ironmq, is_for_version_6] = take_flags(reader)?;
     let attempt = match has_attempt {
         true => Some(AttemptId { task: TaskId(reader.fixed()?), number: reader.var32()? }),
         false => None,
     };
-    Ok(Origin { attempt, audit: reader.list(take_event)?, is_ironmq })
+    Ok(Origin { attempt, audit: reader.list(take_event)?, is_ironmq, is_for_version_6 })
 }
 
 pub(crate) fn put_event(writer: &mut Writer, event: &AuditEvent) {

@@ -11,6 +11,7 @@
 //! project [name] [messages=9 …]   quota …   drop-project   in other
 //! token t [owner]   revoke t   init   tick   sweep   lane 2 boot 1 seq 1 post q a
 //! empty (a group before its first entry)
+//! outdated put q (prepared by a node that has not applied the upgrade to version 6)
 //! init 1   upgrade 2   lease 30s   rewind 1h   cluster   extend q m1 r1 [for 30s]
 //! info q   usage   peek q 3   get q m1   list [previous]   rows   cold   restart
 //! ```
@@ -18,9 +19,9 @@
 use bessemer_engine::read;
 use bessemer_model::{
     BootCount, ClusterCommand, ClusterVersion, CodeName, Command, DeadLetterPatch, EgressCommand,
-    Handle, Held, LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, PoolName, ProjectId,
-    QueueName, QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId, RetryKey, Role,
-    SecurityCommand, TokenId, TokenRecord, WorkerPatch,
+    Handle, Held, LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, Origin, PoolName,
+    ProjectId, QueueName, QueuePatch, QueueWorker, Quota, QuotaPatch, Request, ReservationId,
+    RetryKey, Role, SecurityCommand, TokenId, TokenRecord, WorkerPatch,
 };
 use bessemer_seam::kv::Kv;
 
@@ -138,22 +139,32 @@ fn own(command: Command) -> Said {
     Said::Own(Box::new(Request { project: ProjectId::new(""), retry: None, origin: None, command }))
 }
 
+fn origin<'a>(world: &World, request: &'a mut Request) -> &'a mut Origin {
+    let is_for_version_6 = world.engine.applied().cluster.version >= ClusterVersion::V6;
+    request.origin.get_or_insert_with(|| Box::new(Origin { is_for_version_6, ..Origin::default() }))
+}
+
 fn request(world: &World, words: &[&str]) -> Request {
     match words {
         ["as", attempt, rest @ ..] => {
             let mut request = request(world, rest);
             let attempt = security_words::attempt(world, attempt);
-            request.origin.get_or_insert_default().attempt = Some(attempt);
+            origin(world, &mut request).attempt = Some(attempt);
             request
         }
         ["ironmq", rest @ ..] => {
             let mut request = request(world, rest);
-            request.origin.get_or_insert_default().is_ironmq = true;
+            origin(world, &mut request).is_ironmq = true;
+            request
+        }
+        ["outdated", rest @ ..] => {
+            let mut request = request(world, rest);
+            origin(world, &mut request).is_for_version_6 = false;
             request
         }
         ["audit", events, rest @ ..] => {
             let mut request = request(world, rest);
-            request.origin.get_or_insert_default().audit = security_words::events(events);
+            origin(world, &mut request).audit = security_words::events(events);
             request
         }
         ["key", key, rest @ ..] => {

@@ -473,6 +473,7 @@ pub fn rejection_words(rejection: &Rejection) -> String {
         | Rejection::SecretMissing { .. }
         | Rejection::SecretInvalid { .. }
         | Rejection::EncryptionKeyChanged { .. }
+        | Rejection::ClusterUpgraded
         | Rejection::AttemptEnded { .. }
         | Rejection::QueueTypeFixed { .. }
         | Rejection::OrderingKeyRequired { .. }

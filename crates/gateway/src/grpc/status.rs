@@ -204,6 +204,7 @@ fn code_of_rejection(rejection: &Rejection) -> Code {
         | Rejection::QueueDiffers { .. }
         | Rejection::MessageUnavailable { .. }
         | Rejection::MoveRunning { .. }
+        | Rejection::ClusterUpgraded
         | Rejection::UpgradeRequired { .. } => Code::FailedPrecondition,
         Rejection::TimetableInvalid { .. }
         | Rejection::LengthOutOfRange { .. }
@@ -401,6 +402,7 @@ fn about_rejection(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::EncryptionKeyChanged { active } => vec![("key_id", active.to_string())],
         Rejection::TimetableInvalid { .. }
         | Rejection::SecretInvalid { .. }
+        | Rejection::ClusterUpgraded
         | Rejection::RetryKeyMismatch
         | Rejection::TransactionMember
         | Rejection::AttributeInvalid { .. }

@@ -18,4 +18,5 @@ mod push_delivery;
 mod queue_access;
 mod schedules;
 mod secrets;
+mod upgrade;
 mod waits;
