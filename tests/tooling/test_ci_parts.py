@@ -147,6 +147,13 @@ def test_checks_run_beside_the_fault_tests_and_their_failure_counts(checkout):
     assert checkout.results["faults"].startswith("passed")
 
 
+def test_the_linters_run_once_and_start_beside_the_python_tests(checkout):
+    checkout.during("python", 'until grep -q lint "$CONTROL/ran"; do sleep 0.05; done')
+    checkout.during("lint", 'until grep -q clippy "$CONTROL/ran"; do sleep 0.05; done')
+    checkout.run("python", "faults", "clippy", "lint")
+    assert (checkout.control / "ran").read_text().split() == ["python", "lint", "faults", "clippy"]
+
+
 def test_stopping_the_run_stops_its_parts(checkout):
     files = [checkout.control / part for part in ("faults", "clippy")]
     for file in files:
