@@ -8,10 +8,18 @@ GENERATORS=$CACHE/venv-generators
 # Expected time of build_dist after a change.
 DIST_SECONDS=4600
 
-# Name, expected seconds, the build that $BINARY must be, and the command.
+# Name, expected seconds, the build that $BINARY must be, and the command. A step that calls
+# `marked_tests` runs the Python tests with the marker `nightly("NAME")`.
 NIGHTLY_STEPS="\
 upgrade           900 optimized upgrade_long
-long-python       900 optimized python_long
+long-operations   600 debug     marked_tests
+long-workers      400 debug     marked_tests
+long-sdks         500 debug     marked_tests
+long-celery       400 debug     marked_tests
+long-docker       600 debug     marked_tests
+long-manual       300 debug     marked_tests
+long-console      700 optimized marked_tests
+long-python       400 optimized python_long
 pythons           900 optimized pythons_long
 openapi           400 optimized openapi_long
 generated-clients 180 optimized generated_clients_long
@@ -209,15 +217,32 @@ on_loop_devices() {
   if can_cut_power; then run_jepsen "$@"; else skipped "$2" "it needs root, mkfs.ext4 and loop devices"; fi
 }
 
+# The build of CI, with the example programs of the Rust client. It has the libraries of ./dev test,
+# because others would make Cargo compile it again.
+build_debug() {
+  must_step "build" 700 with_test_libraries build_container_tests
+  BINARY=$TARGET/debug/bessemer
+}
+
+with_test_libraries() {
+  if [ "${ROCKSDB_LIB_DIR:-}" = "$(rocksdb_dir)" ]; then unset ROCKSDB_LIB_DIR; fi
+  use_prebuilt
+  use_rocksdb
+  "$@"
+}
+
+# Runs the Python tests whose marker names the running step. The arguments go to pytest.
+marked_tests() { run_pytest 3600 -n "$TEST_WORKERS" --nightly "$NIGHTLY_STEP" "$@"; }
+
 python_long() {
   add_haproxy
-  run_pytest 3600 -n "$TEST_WORKERS" -m nightly
+  marked_tests
 }
 backups_long() { run_pytest 600 "$ROOT/tests/operations/backup_nightly.py"; }
 beanstalkd_long() { BEANSTALKD_SEEDS=200 run_pytest 1800 "$ROOT/tests/operations/test_beanstalkd_differential.py"; }
 outbox_long() { OUTBOX_FAULTS=long run_pytest 3600 "$ROOT/tests/sdk_python/test_outbox_faults.py" -rP; }
-document_pipeline_long() { run_pytest 900 "$ROOT/tests/sdk_python/test_document_pipeline.py" -rP; }
-openapi_long() { OPENAPI_EXAMPLES=200 run_pytest 3600 "$ROOT/tests/operations/test_openapi.py" -m nightly; }
+document_pipeline_long() { marked_tests -rP; }
+openapi_long() { OPENAPI_EXAMPLES=200 marked_tests; }
 
 # The oldest and the newest Python that the SDK supports.
 PYTHON_OLDEST=3.9 PYTHON_NEWEST=3.14
@@ -246,7 +271,7 @@ newest_python() {
   add_python "$PYTHON_NEWEST"
   make_venv "$VENV" "$ROOT/tests/requirements.txt"
   # The tests of the Rust client need its example programs, which the optimized build does not have.
-  run_pytest 3600 -n "$TEST_WORKERS" "$ROOT/tests/sdk_python" --ignore "$ROOT/tests/sdk_python/test_rust_serve.py"
+  run_pytest 3600 -n "$TEST_WORKERS" "$ROOT/tests/sdk_python" -m "not rust_examples"
 }
 
 # Go clients from the proto files and from the OpenAPI document, by the commands of the manual.

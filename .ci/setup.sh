@@ -197,8 +197,9 @@ find_cargo_deny() {
 # Debian's Prometheus, promtool, beanstalkd and nginx, unpacked into the cache: installing the packages
 # would start services. Needs no root. Without them, their tests are reported as skipped.
 SERVERS=$CACHE/servers
+SERVERS_PATH=$SERVERS/usr/bin:$SERVERS/usr/sbin
 add_servers() {
-  PATH=$PATH:$SERVERS/usr/bin:$SERVERS/usr/sbin
+  PATH=$PATH:$SERVERS_PATH
   if have prometheus && have promtool && have beanstalkd && have nginx; then return; fi
   rm -rf -- "$SERVERS"
   # promtool is a package of its own since Debian 13.
@@ -277,12 +278,56 @@ add_databases() {
   touch "$DATABASES/complete"
 }
 
-# $1: build | check | quick | test | sim | mutants | …: how much will be needed.
-setup() {
-  [[ "$1" =~ ^(lint|egress|browser|jobs|outbox|instructions|redis|generators)$ ]] || require_rust
+# Installs the system packages that `setup $1` needs.
+add_packages() {
   local missing
   mapfile -t missing < <(missing_packages "$1" | sort -u)
   if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
+}
+
+# Adds what the tests of `setup $1` need beside system packages.
+add_test_tools() {
+  if [ "$1" = test ] || [ "$1" = quick ]; then add_servers; fi
+  if [ "$1" = test ] || [ "$1" = outbox ]; then add_databases; fi
+  # Unpacked, because the package depends on Debian's own build of Node.
+  if [ "$1" = test ] && [ ! -d "$SERVERS/usr/share/nodejs/pg" ]; then unpack_debian "$SERVERS" node-pg node-split2 node-xtend || say "node-pg could not be downloaded"; fi
+}
+
+# Does `setup $1`, which is quick or test, and runs the command after $2 as the step "build", which is
+# expected to take $2 seconds. The tools that only tests need are installed during the build.
+setup_and_build() {
+  local log installer status=0 failed_before
+  # A user who may not install a missing package learns that before the build.
+  can_install || add_packages "$1"
+  setup build
+  claim_target
+  log=$(mktemp)
+  {
+    add_packages "$1"
+    make_venv "$VENV" "$ROOT/tests/requirements.txt"
+    add_test_tools "$1"
+  } </dev/null >"$log" 2>&1 &
+  installer=$! failed_before=${#FAILED[@]}
+  # `add_servers` extends only the PATH of the installer.
+  PATH=$PATH:$SERVERS_PATH
+  step "build" "${@:2}"
+  # Also after a failed build, so that apt is not left running.
+  step "test tools, after the build" 1 tail --pid="$installer" --sleep-interval=0.1 --lines=+1 --follow "$log" >&2
+  wait "$installer" || status=$?
+  rm -f -- "$log"
+  # As in `cannot_install`.
+  if [ "$status" = 3 ]; then exit 3; fi
+  if [ "$status" != 0 ]; then
+    red "<== test tools: FAILED with status $status"
+    FAILED+=("test tools")
+  fi
+  if [ "${#FAILED[@]}" -gt "$failed_before" ]; then finish; fi
+}
+
+# $1: build | check | quick | test | sim | mutants | …: how much will be needed.
+setup() {
+  [[ "$1" =~ ^(lint|egress|browser|jobs|outbox|instructions|redis|generators)$ ]] || require_rust
+  add_packages "$1"
   mkdir -p "$CACHE"
   if [ "$1" = check ]; then require_component fmt rustfmt; require_component clippy clippy; fi
   case $1 in
@@ -295,9 +340,6 @@ setup() {
     build | sim | mutants | lint | egress | instructions | redis | generators) ;;
     *) must_step "python tools" 35 make_venv "$VENV" "$ROOT/tests/requirements.txt" ;;
   esac
-  if [ "$1" = test ] || [ "$1" = quick ]; then add_servers; fi
-  if [ "$1" = test ] || [ "$1" = outbox ]; then add_databases; fi
-  # Unpacked, because the package depends on Debian's own build of Node.
-  if [ "$1" = test ] && [ ! -d "$SERVERS/usr/share/nodejs/pg" ]; then unpack_debian "$SERVERS" node-pg node-split2 node-xtend || say "node-pg could not be downloaded"; fi
+  add_test_tools "$1"
   if [ "$1" = check ]; then step "cargo-deny" 10 add_cargo_deny; fi
 }

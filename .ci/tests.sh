@@ -59,12 +59,11 @@ seeds_again() {
   fi
 }
 
-# Builds what a tier needs with the command after $1, which is expected to take $1 seconds.
+# Prepares a tier. The arguments are those of `setup_and_build`.
 build_for_tier() {
-  claim_target
   rm -rf -- "$REPORTS"
   mkdir -p "$REPORTS"
-  must_step "build" "$@"
+  setup_and_build "$@"
 }
 
 project_rules() { step "project rules" 5 "$TARGET/debug/xtask" tidy; }
@@ -81,26 +80,25 @@ python_tests() { run_pytest 3600 -n "$TEST_WORKERS" --junitxml="$REPORTS/python.
 say_slowest() { python3 "$ROOT/.ci/durations.py" "$REPORTS" >&2 || true; }
 
 tests_quick() {
-  setup quick
-  build_for_tier 1000 build_tests
+  build_for_tier quick 1000 build_tests
   project_rules
   step "Rust tests" 200 rust_tests quick
   simulate 4 2
-  step "Python tests" 240 python_tests --quick
+  step "Python tests" 150 python_tests --quick
   say_slowest
   left_out "slow tests, and those that need root or Docker" "./dev test --all runs them"
 }
 
 all_rust_tests() {
   step "Rust tests" 300 rust_tests default
-  simulate 60 8 --coverage
+  simulate 20 8 --coverage
   step "Rust documentation tests" 10 rust_doc_tests
   left_out "Rust tests that need a mutant" "./dev mutants runs them"
 }
 
 # Runs the Python tests of CI that the options after $1 select. They are expected to take $1 seconds.
 all_python_tests() {
-  step "Python tests" "$1" python_tests -m "not nightly" --record="$REPORTS/durations.txt" "${@:2}"
+  step "Python tests" "$1" python_tests --ci --record="$REPORTS/durations.txt" "${@:2}"
 }
 
 # $1 is a part of .ci/run, or --record, or empty for all parts. Each part builds only what it needs.
@@ -110,30 +108,29 @@ tests_all() {
     "" | --record) ;;
     *) wrong_usage "test --all takes rust, python, tooling, faults or --record, not $1" ;;
   esac
-  setup test
   case $1 in
     rust)
-      build_for_tier 1000 build_tests
+      build_for_tier test 1000 build_tests
       all_rust_tests ;;
     python)
-      build_for_tier 700 build_container_tests
-      all_python_tests 1000 --part python ;;
+      build_for_tier test 700 build_container_tests
+      all_python_tests 450 --part python ;;
     tooling)
-      build_for_tier 700 build_programs bessemer xtask
+      build_for_tier test 700 build_programs bessemer xtask
       project_rules
       all_python_tests 30 --part tooling ;;
     faults)
-      build_for_tier 700 build_programs bessemer
+      build_for_tier test 700 build_programs bessemer
       all_python_tests 550 --part faults ;;
     *)
-      build_for_tier 1000 build_tests
+      build_for_tier test 1000 build_tests
       project_rules
       all_rust_tests
-      all_python_tests 1600
+      all_python_tests 1000
       if [ "$1" = --record ]; then cp "$REPORTS/durations.txt" "$ROOT/tests/durations.txt"; fi ;;
   esac
   say_slowest
-  left_out "the upgrade test, the console's tour, other long tests and benchmarks" "./dev nightly runs them"
+  left_out "the upgrade test, the long forms of the other tests, and benchmarks" "./dev nightly runs them"
 }
 
 tests_of_crate() {

@@ -24,7 +24,7 @@ MUTANTS = {
     "limit-off-by-one": "T3",
 }
 
-pytestmark = [pytest.mark.nightly, pytest.mark.root, pytest.mark.serial]
+pytestmark = [pytest.mark.root, pytest.mark.serial]
 
 
 class DrillTest(unittest.TestCase):

@@ -31,6 +31,19 @@ DETECTED_BY = {
     "network-removed-under-worker": "left::a_worker_in_a_container_outlives_its_runner",
     "others-containers-removed": "left::what_a_runner_left_is_removed_and_nothing_of_others",
 }
+# The tests in crates/runner/tests/containers that `--short` leaves out, by a part of their names.
+# It keeps those of isolation, of limits, and of a runner that restarts.
+LONG_TESTS = [
+    "troubles::",
+    "left::a_bridge_",
+    "left::a_link_",
+    "_engine_forgot_",
+    "images::an_image_",
+    "images::who_waits_",
+    "tasks_that_leave_nothing_to_the_first_process",
+    "a_task_that_finds_a_container",
+    "two_containers_for_each_core",
+]
 
 
 def private_images(cluster, registry):
@@ -175,7 +188,7 @@ def on_a_cluster(options, engine):
             cluster.run("code", "upload", *upload).check_returncode()
             done = cluster.run("task", "submit", upload[0], "world", "--follow")
             said.append((done.returncode, done.stdout))
-        wrong = labelled(engine) or odd_workers(cluster) or ("" if options.short else restarted(cluster, engine))
+        wrong = labelled(engine) or ("" if options.short else odd_workers(cluster) or restarted(cluster, engine))
         if wrong:
             return wrong
     wanted = [(3, "hello, world, of 65533 in /mnt/task\n"), (0, "in /app\n")]
@@ -204,7 +217,8 @@ def environment(options, engine):
 
 def runner_tests(options):
     """They are marked as ignored, since they need an engine."""
-    return [*options.tests, "--", "--ignored"]
+    left_out = LONG_TESTS if options.short else []
+    return [*options.tests, "--", "--ignored", *(f"--skip={name}" for name in left_out)]
 
 
 def outcome(options, test, mutant=None):
@@ -234,7 +248,7 @@ def main():
     parser.add_argument("--binary", required=True, type=pathlib.Path)
     parser.add_argument("--dir", required=True, type=pathlib.Path)
     parser.add_argument("--shim", type=pathlib.Path, help="static program of crates/shim, for the tests of the runner")
-    parser.add_argument("--short", action="store_true", help="without registries, engine restarts and full disks")
+    parser.add_argument("--short", action="store_true", help="without registries, misbehaving workers, faults of the engine and full disks")
     parser.add_argument("--planted", action="store_true", help="run the tests with each planted bug, which they must find")
     parser.add_argument("--only", help="this planted bug alone")
     parser.add_argument("tests", nargs="*", help="the `cargo test` command for the runner's tests")

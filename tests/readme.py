@@ -12,11 +12,10 @@ A block without either mark fails the test. A block marked `output` must be the 
 output of the `run` block before it; `…` in it stands for any text within one line.
 
 Blocks get the environment of `eval "$(./dev env)"`, and the checkout's SDKs. Those of one page run
-in order, in one empty directory. Pages share a cluster, so a page must not depend on another or
-reuse its names.
+in order, in one empty directory, on a cluster of their own. `test_manual_pages.py` has a test for
+each page.
 """
 
-import argparse
 import contextlib
 import dataclasses
 import pathlib
@@ -35,8 +34,6 @@ PAGES = ["README.md", "docs/**/*.md"]
 # Their blocks show formats and syntax, or are generated.
 UNTESTED = ("docs/decisions/", "docs/errors/", "docs/reference/")
 TESTED_REFERENCES = ("docs/reference/manifest.md",)
-# These have a second cluster: they use the most obvious names, and the last kills the leader.
-INTRODUCTION = ["README.md", "docs/migrate/lambda.md", "docs/start/tutorial.md"]
 # Only their marks are checked here: tests/operations/test_examples.py runs them.
 EXAMPLE_PAGES = ["examples/README.md", "examples/*/README.md"]
 BLOCK_S = 60
@@ -84,13 +81,14 @@ def parse(name: str, text: str) -> tuple[list[Example], list[str]]:
     return examples, errors
 
 
-def read(patterns: list[str]) -> tuple[list[list[Example]], list[str]]:
+def read(patterns: list[str]) -> tuple[dict[str, list[Example]], list[str]]:
     """The examples of each page that has any, and the errors of all pages."""
     paths = [path for pattern in patterns for path in sorted(ROOT.glob(pattern))]
     names = [str(path.relative_to(ROOT)) for path in paths]
     names = [name for name in names if name in TESTED_REFERENCES or not name.startswith(UNTESTED)]
-    pages = [parse(name, (ROOT / name).read_text()) for name in names]
-    return [found for found, _ in pages if found], [e for _, errors in pages for e in errors]
+    pages = {name: parse(name, (ROOT / name).read_text()) for name in names}
+    errors = [error for _, errors in pages.values() for error in errors]
+    return {name: found for name, (found, _) in pages.items() if found}, errors
 
 
 def matches(expected: str, output: str) -> bool:
@@ -169,52 +167,18 @@ def follow(
                 yield example, failure(example, env, directory)
 
 
-def run(pages: list[list[Example]], binary: str, cluster_dir: str) -> list[bool]:
-    """Runs the pages on one new cluster, and returns whether each example passed."""
-    if not pages:
-        return []
-    results = []
-    with clusters.Cluster(binary, cluster_dir, fresh=True, stable=True) as cluster:
+def run(page: list[Example], binary: str, cluster_dir: pathlib.Path) -> list[str]:
+    """Runs the page on a new cluster, and returns a message for each example that failed."""
+    with (
+        clusters.Cluster(binary, cluster_dir, fresh=True, stable=True) as cluster,
+        tempfile.TemporaryDirectory() as directory,
+    ):
         modules = cluster.directory / "node_modules"
         modules.mkdir()
         (modules / "bessemer").symlink_to(ROOT / "sdk/node")
         sdks = {"PYTHONPATH": str(ROOT / "sdk/python/src"), "NODE_PATH": str(modules)}
-        env = environment(cluster) | sdks
-        for page in pages:
-            with tempfile.TemporaryDirectory() as directory:
-                if any(".mjs" in example.code for example in page):
-                    # ES modules ignore NODE_PATH.
-                    shutil.copytree(modules, f"{directory}/node_modules")
-                for example, wrong in follow(page, env, directory):
-                    results.append(not wrong)
-                    if wrong:
-                        print(f"    FAILED {example.place}: {wrong}", flush=True)
-                    else:
-                        print(f"    ok     {example.place}", flush=True)
-    return results
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
-    parser.add_argument("--binary", required=True)
-    parser.add_argument("--dir", required=True)
-    parser.add_argument("--page", action="append", help="run only this page, such as README.md")
-    options = parser.parse_args()
-    pages, errors = read(PAGES)
-    errors += read(EXAMPLE_PAGES)[1]
-    if {example.language for page in pages for example in page} != set(INTERPRETERS):
-        errors.append("found no shell example or no Python example to run")
-    for error in errors:
-        print(f"    FAILED {error}", flush=True)
-    if options.page:
-        pages = read(options.page)[0]
-    introduction = [page for page in read(INTRODUCTION)[0] if page in pages]
-    results = run([page for page in pages if page not in introduction], options.binary, options.dir)
-    results += run(introduction, options.binary, options.dir)
-    passed, failed = results.count(True), results.count(False) + len(errors)
-    print(f"documents: {passed} passed, {failed} failed")
-    sys.exit(1 if failed else 0)
-
-
-if __name__ == "__main__":
-    main()
+        if any(".mjs" in example.code for example in page):
+            # ES modules ignore NODE_PATH.
+            shutil.copytree(modules, f"{directory}/node_modules")
+        results = follow(page, environment(cluster) | sdks, directory)
+        return [f"{example.place}: {wrong}" for example, wrong in results if wrong]

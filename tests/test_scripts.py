@@ -60,14 +60,13 @@ def script(command: str, *marks: pytest.MarkDecorator):
     ("path", "arguments"),
     [
         script("tests/main_job.py --fresh --once"),
-        script("tests/readme.py"),
-        script("tests/clients/python_iron_mq.py"),
-        script("tests/clients/python_iron_mq.py --tls", mark.nightly),
-        script("tests/clients/python_iron_worker.py"),
-        script("tests/parity.py", mark.slow),
+        script("tests/clients/python_iron_mq.py", mark.slow),
+        script("tests/clients/python_iron_mq.py --tls", mark.nightly("long-python")),
+        script("tests/clients/python_iron_worker.py", mark.slow),
+        script("tests/parity.py", mark.nightly("long-workers")),
         script("tests/queue_workers.py", mark.slow),
         script("tests/remote.py", mark.slow),
-        script("tests/workers.py", mark.slow),
+        script("tests/workers.py", mark.nightly("long-workers")),
         script("jepsen/tasks.py --tasks 100 --kills 3 --pauses 1 --cuts 1", mark.slow),
         script("jepsen/egress.py --short", mark.serial),
         script("jepsen/kill.py --rounds 2", mark.serial),
@@ -82,18 +81,21 @@ def test_script(path: str, arguments: list[str]) -> None:
 
 @mark.docker
 def test_containers() -> None:
-    [shim] = pathlib.Path(os.environ["CARGO_TARGET_DIR"]).glob("shim/*/release/bessemer-shim")
+    target = pathlib.Path(os.environ["CARGO_TARGET_DIR"])
+    [shim] = target.glob("test-shim/*/release/bessemer-shim")
     # In the checkout, where cargo finds the flags of the other builds.
     tests = ["env", "-C", str(ROOT), *"cargo test --workspace --locked --test containers".split()]
     run("tests/containers.py", "--short", f"--shim={shim}", "--", *tests)
 
 
+@mark.nightly("long-docker")
 @mark.docker
 def test_egress_without_snat_finds_wrong_sources() -> None:
     output = run("jepsen/egress.py", "--without-snat", status=1)
     assert re.search(r", [1-9]\d* wrong sources$", output, re.M)
 
 
+@mark.nightly("long-docker")
 @mark.docker
 def test_egress_of_workers() -> None:
     assert "jobs are complete" in run("jepsen/egress.py", "--only", "workers", "--short")

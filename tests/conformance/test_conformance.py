@@ -13,6 +13,7 @@ CHECK = ROOT / "tests/conformance/check.py"
 APPS = ROOT / "tests/conformance/apps"
 
 
+@pytest.mark.nightly("long-sdks")
 class Conformance(ProjectTest):
     def setUp(self) -> None:
         super().setUp()
@@ -27,14 +28,13 @@ class Conformance(ProjectTest):
         output = self.execute(sys.executable, CHECK, *arguments).stdout
         self.assertEqual({line.split()[0] for line in output.splitlines()}, {"ok"}, output)
 
+    @pytest.mark.quick
     def test_python_serve(self) -> None:
         self.check("--", sys.executable, APPS / "python.py")
 
-    @pytest.mark.slow
     def test_python_serve_async(self) -> None:
         self.check("--", sys.executable, APPS / "python.py", "async")
 
-    @pytest.mark.slow
     def test_python_loader(self) -> None:
         shutil.copy(APPS / "python.py", self.work / "tasks.py")
         self.check("tasks")
@@ -44,7 +44,6 @@ class Conformance(ProjectTest):
         self.require("node")
         self.check("--", "node", APPS / "node.mjs")
 
-    @pytest.mark.slow
     def test_node_loader(self) -> None:
         self.require("node")
         shutil.copy(APPS / "node_module.mjs", self.work / "tasks.mjs")
@@ -53,13 +52,13 @@ class Conformance(ProjectTest):
         self.check("tasks.mjs")
 
     @pytest.mark.slow
+    @pytest.mark.rust_examples
     def test_rust_serve(self) -> None:
         example = pathlib.Path(binary()).parent / "examples/conformance"
         if not example.exists():
             self.skipTest("the example is not built: ./dev cargo build --example conformance")
         self.check("--", example)
 
-    @pytest.mark.slow
     def test_go_example(self) -> None:
         self.require("go")
         shutil.copytree(ROOT / "examples/serve-go", self.work, dirs_exist_ok=True)
@@ -67,7 +66,6 @@ class Conformance(ProjectTest):
         self.execute("go", "build", "-o", "app", ".")
         self.check("--", "./app")
 
-    @pytest.mark.slow
     def test_ruby_example_on_a_temporary_cluster(self) -> None:
         self.require("ruby")
         for name in "BESSEMER_URL", "BESSEMER_PROJECT":
@@ -87,7 +85,6 @@ class Conformance(ProjectTest):
         output = self.execute(*command, status=1).stdout
         return re.findall(r"^FAILED +(\w+)", output, re.MULTILINE)
 
-    @pytest.mark.slow
     def test_faults_in_results_errors_logs_and_the_exit_are_found(self) -> None:
         failed = self.failed_checks(
             ('payload.except("kwargs").keys == ["args"]', 'payload.key?("args")'),
@@ -101,7 +98,6 @@ class Conformance(ProjectTest):
         expected = "payload large error permanent variables concurrency retire"
         self.assertEqual(failed, expected.split())
 
-    @pytest.mark.slow
     def test_faults_in_stopping_are_found(self) -> None:
         failed = self.failed_checks(
             ("@threads.delete(id)&.raise(Interrupted, kind)", "nil"),

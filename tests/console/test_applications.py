@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import pytest
-
 from console_support import expect
 from testkit import temporary_directory
 from testkit.receiver import Receiver
@@ -126,7 +124,6 @@ class NothingToRestore(ApplicationTest):
 
 
 class History(ApplicationTest):
-    @pytest.mark.slow
     def test_a_rollback_names_what_it_leaves_and_follows_running_tasks(self) -> None:
         gate = self.source / "gate"
         pinned = 'revision = "pinned"\nmax_concurrency = 8\n'

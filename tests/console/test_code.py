@@ -6,8 +6,6 @@ import re
 import urllib.request
 import zipfile
 
-import pytest
-
 from console_support import expect, segment
 from testkit import temporary_directory
 from work_support import BINARY, BINARY_BASE64, HOSTILE, WorkTest, file
@@ -129,7 +127,6 @@ class Code(WorkTest):
         found = self.api("GET", "codes/app")
         self.assertEqual((found["revision"], found["command"], found["env"]), (3, "echo one", env))
 
-    @pytest.mark.slow
     def test_pause_webhook_and_routes_of_a_hostile_name(self) -> None:
         self.put_code(HOSTILE, f"true # {HOSTILE}")
         code = f"codes/{segment(HOSTILE)}"

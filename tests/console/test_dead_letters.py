@@ -1,6 +1,5 @@
 """A shared dead-letter queue in the console: lists, counts and redrives by source."""
 
-import pytest
 
 from actions import ActionTest
 from console_support import expect
@@ -77,7 +76,6 @@ class DeadLetters(ActionTest):
         expect(page.get_by_text("No dead letters", exact=True)).to_be_visible()
         self.assertEqual(self.size("mail"), 4)
 
-    @pytest.mark.slow
     def test_a_letter_behind_many_others_is_found(self) -> None:
         for _ in range(6):
             self.api("POST", "queues/long/messages", {"messages": [{"body": "x"}] * 1000})

@@ -1,6 +1,5 @@
 """Why a queue is stuck, unblocking it, its routes, and sorted lists."""
 
-import pytest
 
 from actions import ActionTest
 from console_support import expect
@@ -9,7 +8,6 @@ KEY = "<img src=x onerror=alert(1)>`customer-17`"
 
 
 class Explain(ActionTest):
-    @pytest.mark.slow
     def test_unblock_a_fifo_group_in_five_clicks(self) -> None:
         self.api("PUT", "queues/orders", {"fifo": True, "dead_letter": {"queue": "failed"}})
         messages = [{"body": f"order {number}", "ordering_key": KEY} for number in range(300)]

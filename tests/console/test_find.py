@@ -2,7 +2,6 @@
 
 import re
 
-import pytest
 from playwright.sync_api import Route
 
 from console_support import expect
@@ -65,7 +64,6 @@ class Results(FindTest):
         self.find("é" * 129)
         expect(page.get_by_text("This text is too long")).to_be_visible()
 
-    @pytest.mark.slow
     def test_text_stays_text_and_within_the_tokens_scope(self) -> None:
         for name in "open", "payroll":
             self.post(name, [HOSTILE])

@@ -5,14 +5,11 @@ import io
 import subprocess
 from typing import Any
 
-import pytest
-
 from console_support import ConsoleTest, expect
 
 TEXTS = ["", "plain", "it's", "a b", "$(id) `id` \\ ! *", "~", "a=b", "\x1b[2J\n'é\u202e", "😀"]
 
 
-@pytest.mark.slow
 class Kit(ConsoleTest):
     def setUp(self) -> None:
         self.open("no-such-page")

@@ -3,8 +3,6 @@
 import json
 from typing import Any
 
-import pytest
-
 from console_support import expect
 from testkit.receiver import Receiver, Reply
 from work_support import WorkTest
@@ -18,7 +16,6 @@ class Notifications(WorkTest):
         self.expect_no_dialog()
         return self.api("GET", "notifications")["notifications"][0]
 
-    @pytest.mark.slow
     def test_add_filter_test_mute_and_remove(self) -> None:
         page = self.open("project/notifications", role="member")
         self.button("Add notification").click()

@@ -1,6 +1,5 @@
 """The console of a node whose cluster version is too old to be served."""
 
-import pytest
 
 import data_sample
 from actions import ActionTest
@@ -8,7 +7,6 @@ from console_support import expect
 from testkit import ADMIN_TOKEN, ClusterTest, execute, wait_until
 
 
-@pytest.mark.slow
 class OldCluster(ActionTest):
     def test_it_names_the_upgrade_command(self) -> None:
         owner = ClusterTest()

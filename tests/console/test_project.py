@@ -5,8 +5,6 @@ import datetime
 import time
 from typing import Any
 
-import pytest
-
 from actions import ActionTest
 from console_support import expect
 
@@ -21,7 +19,6 @@ class Access(ActionTest):
         tokens = self.api("GET", "tokens?per_page=100")["tokens"]
         return next((token for token in tokens if token["name"] == name), None)
 
-    @pytest.mark.slow
     def test_tokens(self) -> None:
         self.api("POST", "tokens", {"name": HOSTILE, "role": "reader"})
         own = self.api("POST", "tokens", {"name": "mine", "role": "owner"})["token"]
@@ -69,7 +66,6 @@ class Access(ActionTest):
         expect(page.get_by_text("Your session has ended")).to_be_visible()
         self.assertIsNone(self.listed("mine"))
 
-    @pytest.mark.slow
     def test_access_keys(self) -> None:
         page = self.open("project/access-keys", **CLIPBOARD)
         self.press("Create access key")
@@ -101,7 +97,6 @@ class Access(ActionTest):
         self.check_page()
         self.api("DELETE", "secrets/SPACED")
 
-    @pytest.mark.slow
     def test_secrets(self) -> None:
         page = self.open("project", role="member", **CLIPBOARD)
         expect(page.get_by_text("bessemer secret set DB_PASSWORD")).to_be_visible()

@@ -3,8 +3,6 @@
 import base64
 from typing import Any
 
-import pytest
-
 from actions import ActionTest
 from console_support import expect, segment
 
@@ -275,7 +273,6 @@ class Queue(QueuesTest):
         expect(self.rows("Subscribers")).to_have_count(1)
         self.assertEqual([s["name"] for s in self.queue("events")["push"]["subscribers"]], ["copy"])
 
-    @pytest.mark.slow
     def test_a_scoped_token_is_offered_only_its_actions(self) -> None:
         self.post("shop-eu", {"body": "a"})
         self.post("payroll", {"body": "b"})

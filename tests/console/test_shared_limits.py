@@ -2,8 +2,6 @@
 
 import re
 
-import pytest
-
 from console_support import expect
 from work_support import WorkTest
 
@@ -70,7 +68,6 @@ class SharedLimits(WorkTest):
         page.goto(self.url("project/quotas"))
         expect(page.get_by_text("1 of 100,000")).to_be_visible()
 
-    @pytest.mark.slow
     def test_only_an_owner_deletes_a_task(self) -> None:
         self.put_code("export", "true")
         [task] = self.submit("export")

@@ -10,7 +10,6 @@ from console_support import ConsoleTest, expect
 FIRST_LOAD_BYTES_MAX = 150_000
 
 
-@pytest.mark.slow
 class SignIn(ConsoleTest):
     def sign_in(self, token: str) -> None:
         self.page.get_by_label("Token", exact=True).fill(token)
@@ -74,8 +73,8 @@ class SignIn(ConsoleTest):
         self.assertLess(sum(sizes.values()), FIRST_LOAD_BYTES_MAX)
 
 
-@pytest.mark.slow
 class Permissions(ConsoleTest):
+    @pytest.mark.slow
     def test_a_project_token_sees_neither_the_cluster_nor_other_projects(self) -> None:
         page = self.open("/ui/cluster", role="owner")
         expect(page.get_by_text("This needs an operator token")).to_be_visible()

@@ -1,6 +1,5 @@
 """Signing in through `oidc-provider-mock` in the browser, behind nginx with a path prefix."""
 
-import pytest
 from playwright.sync_api import Page
 
 from console_support import ConsoleTest, expect
@@ -9,7 +8,6 @@ from testkit.cluster import ConfiguredCluster
 from testkit.oidc import Provider, certificate
 
 
-@pytest.mark.slow
 class SingleSignOn(ConsoleTest):
     @classmethod
     def setUpClass(cls) -> None:
@@ -71,7 +69,6 @@ class SingleSignOn(ConsoleTest):
         page.get_by_role("button", name="Deny").click()
         expect(page.get_by_role("alert")).to_contain_text("did not sign you in (access_denied)")
 
-    @pytest.mark.nightly
     def test_an_operator_ends_sign_ins(self) -> None:
         page = self.sign_in("olga", "/ui/cluster/sign-ins")
         row = page.get_by_role("row", name="Olga")

@@ -5,7 +5,6 @@ import http.server
 import re
 import threading
 
-import pytest
 from playwright.sync_api import Page
 
 from console_support import expect
@@ -63,7 +62,6 @@ class Site(http.server.BaseHTTPRequestHandler):
         """Requests are not worth a line in the test's output."""
 
 
-@pytest.mark.slow
 class StreamUrl(WorkTest):
     def follow(self, url: str) -> Page:
         site = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Site))

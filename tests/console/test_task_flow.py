@@ -2,8 +2,6 @@
 
 import re
 
-import pytest
-
 from console_support import expect, segment
 from work_support import HOSTILE, WorkTest
 
@@ -49,7 +47,6 @@ class Groups(WorkTest):
         expect(self.button("Cancel group")).to_have_count(0)
 
 
-@pytest.mark.slow
 class Reader(WorkTest):
     def test_a_failed_group_needs_attention_and_nothing_is_offered(self) -> None:
         self.put_code("job", "true")
@@ -131,7 +128,6 @@ class Defaults(WorkTest):
         expect(page.get_by_text("128 MiB")).to_be_visible()
         self.assertEqual(self.values("codes/kept", *settings), [None, None, 128, 50, None])
 
-    @pytest.mark.slow
     def test_run_edit_and_retry(self) -> None:
         self.put_code("big", "true", pool="large", timeout_ms=90_000)
         allow = ["read:big", "invoke:big", "manage:big"]

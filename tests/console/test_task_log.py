@@ -2,7 +2,6 @@
 
 import re
 
-import pytest
 from playwright.sync_api import Locator, Route
 
 from console_support import expect
@@ -36,7 +35,6 @@ class Log(WorkTest):
         self.expect_status("Ended")
         return task
 
-    @pytest.mark.slow
     def test_every_line_once_through_a_leader_kill_and_a_dropped_connection(self) -> None:
         self.put_code("count", 'for n in $(seq 1500); do echo "line $n €"; sleep 0.1; done')
         (task,) = self.submit("count")

@@ -1,6 +1,5 @@
 """The stream and the batch on a task's page."""
 
-import pytest
 from playwright.sync_api import Locator
 
 from console_support import expect
@@ -74,7 +73,6 @@ class Stream(WorkTest):
     def expect_state(self, text: str) -> None:
         expect(self.page.get_by_role("status", name="State of the stream")).to_have_text(text)
 
-    @pytest.mark.slow
     def test_it_stays_text_through_a_failover_a_lost_connection_and_a_retry(self) -> None:
         directory = self.releases.directory
         (task,) = self.submit("answer", payload=f'"{directory}"')
@@ -119,7 +117,6 @@ class Stream(WorkTest):
         self.assertEqual(kept, ["a", {"count": 2, "isUncertain": True}])
         self.assertEqual(len(page.evaluate(APPLY, start * 400)), 500)
 
-    @pytest.mark.slow
     def test_a_task_of_a_batch_shows_the_log_of_its_call_and_no_stream(self) -> None:
         first, _, last = (self.submit("measure", payload=f'"{text}"')[0] for text in "abc")
         self.ended(last)

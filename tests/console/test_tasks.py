@@ -2,7 +2,6 @@
 
 import re
 
-import pytest
 from playwright.sync_api import Route
 
 from console_support import expect
@@ -156,7 +155,6 @@ class BulkRetry(WorkTest):
         page.get_by_label("Not retried").check()
         expect(page.get_by_text("No tasks match")).to_be_visible()
 
-    @pytest.mark.slow
     def test_only_tasks_that_the_token_may_retry_are_counted(self) -> None:
         for code in ("mine", "theirs"):
             self.put_code(code, "exit 1")
@@ -232,7 +230,6 @@ class BulkRetry(WorkTest):
 
 
 class OneTask(WorkTest):
-    @pytest.mark.slow
     def test_details_result_and_links(self) -> None:
         self.put_code("second", "true")
         html = "<script>alert(1)</script><h1>hi</h1>"

@@ -5,7 +5,6 @@ import pathlib
 import re
 import shlex
 
-import pytest
 from playwright.sync_api import Locator
 
 from console_support import expect
@@ -174,7 +173,6 @@ class OnAWorker(WaterfallTest):
         self.expect_outline("First try", "Retry 1", *earlier, "Retry 2", "approved Signal")
         self.expect_true_queueing(first, fresh, last)
 
-    @pytest.mark.slow
     def test_a_run_grows_across_its_retry_its_wait_and_its_children(self) -> None:
         self.start_worker()
         (first,) = self.submit("fulfil", payload='{"args": ["A-1017"]}')

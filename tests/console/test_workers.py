@@ -4,8 +4,6 @@ import json
 import re
 from typing import Any
 
-import pytest
-
 from console_support import expect
 from releases import Releases
 from testkit.receiver import Receiver
@@ -59,7 +57,6 @@ class WorkersTest(WorkTest):
 
 
 class Incident(WorkersTest):
-    @pytest.mark.slow
     def test_a_bad_release_is_named_paused_and_retried_within_four_clicks(self) -> None:
         receiver = self.enterContext(Receiver())
 

@@ -3,11 +3,14 @@
 import json
 from typing import Any
 
+import pytest
+
 import sqs_support
 from beanstalkd_support import BeanstalkdTest
 from testkit import ClusterTest, wait_until
 
 
+@pytest.mark.nightly("long-operations")
 class OneNode(BeanstalkdTest):
     def new_token(self, name: str, **rights: Any) -> dict[str, Any]:
         body = {"name": name, **(rights or {"role": "member"})}
@@ -68,6 +71,7 @@ class OneNode(BeanstalkdTest):
         self.assertRegex(self.output("token", "list"), r"^ID +ROLE +NAME +EXPIRES_AT_MS\n")
 
 
+@pytest.mark.nightly("long-operations")
 class ThreeNodes(ClusterTest):
     def test_a_stopping_node_reports_what_it_saw(self) -> None:
         sqs_support.start_nodes(self, 3, runner_slots=0)

@@ -2,6 +2,8 @@
 
 import platform
 
+import pytest
+
 from package_build_support import BuildTest
 from testkit import wait_until
 
@@ -9,6 +11,7 @@ OWN = platform.machine()
 OTHER = "aarch64" if OWN == "x86_64" else "x86_64"
 
 
+@pytest.mark.nightly("long-operations")
 class Architecture(BuildTest):
     def test_native_code_waits_for_its_architecture(self) -> None:
         for cpu in OWN, OTHER:

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from testkit import free_ports, wait_until
 from testkit.http import fetch
 from worker_command_support import WorkerTest
@@ -19,6 +21,7 @@ def step(name, gate=None):
 """
 
 
+@pytest.mark.nightly("long-workers")
 class AssigningAhead(WorkerTest):
     def submit_all(self, calls):
         tasks = [{"code_name": "step", "payload": json.dumps({"args": args})} for args in calls]

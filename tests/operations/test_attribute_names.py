@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from sqs_queue_support import INVALID, SqsQueueTest, attributes_md5, string
 from sqs_support import call_query
 from testkit import wait_until
@@ -10,6 +12,7 @@ from testkit.receiver import ALLOW_LOOPBACK, Receiver
 ATTRIBUTES = {"größe": string("1"), "grün": string("2"), "大" * 256: string("3")}
 
 
+@pytest.mark.nightly("long-operations")
 class Names(SqsQueueTest):
     config = ALLOW_LOOPBACK
 

@@ -28,6 +28,7 @@ class MotoTest(S3Checks, BackupTest):
         cls.addClassCleanup(server.stop)
         cls.use_store(f"127.0.0.1:{port}")
 
+    @pytest.mark.nightly("long-operations")
     def test_a_listing_follows_pages_up_to_a_limit(self):
         self.nodes, paths = [], []
         token = b"<NextContinuationToken>more</NextContinuationToken>"
@@ -38,6 +39,7 @@ class MotoTest(S3Checks, BackupTest):
         self.assertEqual(["token=more" in path for path in paths], [False] + [True] * 99)
         self.assertIn("prefix=busy%2F", paths[-1])
 
+    @pytest.mark.nightly("long-operations")
     def test_unusable_settings_are_named(self):
         self.nodes = []
         for variables, text in [

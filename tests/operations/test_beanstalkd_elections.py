@@ -43,6 +43,7 @@ class Elections(ClusterTest):
             node.start()
         self.wait_ready()
 
+    @pytest.mark.nightly("long-operations")
     def test_commands_outlast_an_election_that_http_requests_do_not(self):
         self.start(request_wait_ms_max=120_000)
         producer, worker, poller, reader = (self.log_in() for _ in range(4))

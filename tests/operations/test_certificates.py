@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from test_tls import RELOADED, TlsTest, node_names
 from testkit import bessemer, execute, wait_until
 
@@ -14,6 +16,7 @@ PKCS12 = "openssl pkcs12 -export -in c.pem -inkey c.key -passout pass:"
 PEER = {"peer_tls_cert_file": "c.pem", "peer_tls_key_file": "c.key"}
 
 
+@pytest.mark.nightly("long-operations")
 class Certificates(TlsTest):
     def setUp(self) -> None:
         self.create()
@@ -57,6 +60,7 @@ class Certificates(TlsTest):
                 self.shell(advice.replace("pkcs12", "pkcs12 -passin pass:"))
                 self.assertNotIn("NEW", self.check(**{key: "NEW"}))
 
+    @pytest.mark.quick
     def test_an_unusable_key_is_named(self) -> None:
         for command, name in (
             ("openssl ecparam -genkey -name secp521r1", "P-521"),
@@ -106,6 +110,7 @@ class Certificates(TlsTest):
         expired = f"CN={self.ca.directory.name}) has expired"
         self.assertIn(expired, self.check(tls_ca_file="old.pem"))
 
+    @pytest.mark.quick
     def test_a_reload_refuses_a_client_certificate_and_warns_of_a_ca(self) -> None:
         node = self.start_https()
         pair = self.ca.directory / "c.pem", self.ca.directory / "c.key"

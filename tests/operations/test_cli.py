@@ -6,6 +6,8 @@ import os
 import pty
 import subprocess
 
+import pytest
+
 from testkit import ADMIN_TOKEN, ProjectTest, bessemer
 
 
@@ -96,6 +98,7 @@ class CliTest(ProjectTest):
         self.bare("queue", "list", "--context", "a")
         self.assertNotIn(self.token, self.file.read_text())
 
+    @pytest.mark.nightly("long-operations")
     def test_bad_input_loses_no_context(self):
         def create(name):
             self.bare("context", "create", name, *self.access)
@@ -121,6 +124,7 @@ class CliTest(ProjectTest):
         self.assertNotIn(self.token, refused)
         self.assertEqual(self.file.read_text(), damaged)
 
+    @pytest.mark.nightly("long-operations")
     def test_queue_list_shows_sizes_and_says_when_there_are_more(self):
         names = [f"q{number:03}" for number in range(105)]
         for name in names:
@@ -137,6 +141,7 @@ class CliTest(ProjectTest):
         self.assertRegex(self.on_terminal("queue", "list", streams=["stdout"])[1], r"q000 +2 +0 +0")
         self.assertEqual(json.loads(self.output("queue", "list", "--json"))["queues"][0]["size"], 2)
 
+    @pytest.mark.nightly("long-operations")
     def test_other_lists_say_when_there_are_more(self):
         self.put_code("c", "true")
         for number in range(2):
@@ -151,6 +156,7 @@ class CliTest(ProjectTest):
             self.assertGreater(len(everything.stdout.splitlines()), 2)
             self.assertEqual(everything.stderr, "")
 
+    @pytest.mark.nightly("long-operations")
     def test_projects_by_name(self):
         token = self.named("id-1", "shop")
         for bearer in (token, ADMIN_TOKEN):
@@ -214,6 +220,7 @@ class CliTest(ProjectTest):
             status, shown = self.on_terminal(*command.split(), typed="n\n")
             self.assertEqual((status, "not confirmed" in shown), (1, True), command)
 
+    @pytest.mark.nightly("long-operations")
     def test_errors_quote_the_id_that_was_typed(self):
         message = self.output("queue", "post", "q", "x").strip()
         self.output("queue", "reserve", "q")
@@ -241,6 +248,7 @@ class CliTest(ProjectTest):
         self.output("queue", "post", "ü ?#%", "x")
         self.assertEqual(json.loads(self.output("queue", "info", "ü ?#%"))["name"], "ü ?#%")
 
+    @pytest.mark.nightly("long-operations")
     def test_a_zero_replaces_a_kept_setting(self):
         self.put_code("c", "true", retries=3, retry_delay_ms=5000)
         zeros = ["--retries", "0", "--retries-delay-secs", "0"]

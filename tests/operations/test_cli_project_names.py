@@ -4,6 +4,8 @@ import socketserver
 import subprocess
 import threading
 
+import pytest
+
 from testkit import ProjectTest
 from testkit.node import ADMIN_TOKEN
 
@@ -13,6 +15,7 @@ class FailingNode(socketserver.BaseRequestHandler):
         self.request.recv(1 << 16)
 
 
+@pytest.mark.nightly("long-operations")
 class ProjectNames(ProjectTest):
     def through_failover(self, line: str, token: str) -> subprocess.CompletedProcess:
         with socketserver.TCPServer(("127.0.0.1", 0), FailingNode) as failing:

@@ -69,7 +69,7 @@ class CliRetries(testkit.ClusterTest):
             proxy.shutdown()
         self.assertEqual((done.returncode, self.size(node)), (4, 0), done.stderr)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_lost_quorum_is_named_and_a_command_outlasts_the_next_election(self):
         self.start_cluster(3, runner_slots=0)
         self.create_project()
@@ -106,6 +106,7 @@ class CliRetries(testkit.ClusterTest):
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertEqual(self.size(survivor), 1)
 
+    @pytest.mark.nightly("long-operations")
     def test_a_cluster_that_is_down_is_unreachable(self):
         self.create_nodes(2)
         done = self.post()

@@ -78,7 +78,7 @@ class Following(StreamTest):
         self.assertEqual(self.events(task, "--after", events[2]["cursor"]), events[3:])
         self.assertEqual(self.events(task, "--after", events[-1]["cursor"]), [])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_it_exits_with_the_status_of_the_job(self) -> None:
         self.serve()
         failed = self.bessemer("task", "stream", task := self.submit("fail"), status=1)
@@ -93,7 +93,7 @@ class Following(StreamTest):
         self.bessemer("task", "cancel", task)
         self.assertEqual((reader.process.wait(60), reader.output()), (130, "draft\n"))
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_children_and_the_url_for_browsers(self) -> None:
         self.serve()
         child = self.result(task := self.submit("parent"))

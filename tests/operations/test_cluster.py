@@ -142,8 +142,8 @@ class Readiness(Base):
             self.assertIn(attempts[0]["runner"], ("node-1", "node-2"))
 
 
+@pytest.mark.nightly("long-operations")
 class Status(Base):
-    @pytest.mark.slow
     def test_every_node_shows_the_same_members_of_every_group(self):
         self.start_cluster(groups=2)
         leader = self.leader()

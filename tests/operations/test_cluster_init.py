@@ -26,6 +26,7 @@ def mode(path):
     return stat.S_IMODE(path.stat().st_mode)
 
 
+@pytest.mark.nightly("long-operations")
 class ClusterInitTest(GeneratingTest):
     def snapshot(self):
         return {path: path.is_file() and path.read_bytes() for path in self.work.rglob("*")}
@@ -66,6 +67,7 @@ class ClusterInitTest(GeneratingTest):
             f"-addext basicConstraints=CA:FALSE -addext subjectAltName={names}"
         )
 
+    @pytest.mark.slow
     @pytest.mark.root
     def test_generated_nodes_form_a_cluster_run_a_task_and_accept_a_fourth(self):
         port = free_ports(3)
@@ -116,6 +118,7 @@ class ClusterInitTest(GeneratingTest):
         wait_until("node 4 votes", 60, lambda: voters() == [1, 2, 3, 4])
         self.assertEqual(fourth.metric('bessemer_peer_connections{transport="plaintext"}'), 0)
 
+    @pytest.mark.quick
     def test_files_are_private_whatever_the_umask_and_no_secret_is_printed(self):
         for umask in (0o000, 0o277):
             shutil.rmtree(self.out, ignore_errors=True)
@@ -155,6 +158,7 @@ class ClusterInitTest(GeneratingTest):
             self.assertEqual(self.config(1)[key], value)
             shutil.rmtree(self.out)
 
+    @pytest.mark.quick
     def test_bad_input_changes_nothing(self):
         self.own_ca("root")
         self.own_ca("other")

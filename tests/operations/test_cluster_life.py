@@ -30,7 +30,7 @@ def hold():
 WITH_HOSTS = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"']
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 @pytest.mark.root
 class ClusterLife(GeneratingTest):
     def run_cli(self, *words):

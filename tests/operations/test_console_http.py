@@ -97,6 +97,7 @@ class ThreeNodes(unittest.TestCase):
             for secret in token["token"], session["Cookie"].split("=")[1]:
                 self.assertNotIn(secret, node.log())
 
+    @pytest.mark.nightly("long-operations")
     def test_failed_sign_ins_are_counted_and_first_visits_are_not(self) -> None:
         node, name = self.nodes[0], "bessemer_auth_failures_total"
         before = node.metric(name)
@@ -107,6 +108,7 @@ class ThreeNodes(unittest.TestCase):
         self.assertIn("authentication failed", node.log())
         self.assertNotIn("a-mistyped-token", node.log())
 
+    @pytest.mark.nightly("long-operations")
     def test_a_link_without_a_project_causes_no_denial(self) -> None:
         node, name = self.nodes[0], "bessemer_auth_denials_total"
         before = node.metric(name)
@@ -122,7 +124,7 @@ class ThreeNodes(unittest.TestCase):
         records = json.dumps(self.call("GET", "/audit"))
         self.assertRegex(records, r'\{[^{}]*"token:[^{}]*"audited"')
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_the_command_prints_and_opens_a_link(self) -> None:
         project = self.cluster.ok(self.nodes[0].call("POST", "/v1/projects", {"name": "shop"}))
         link = f"{self.nodes[0].url}/ui/#token={ADMIN_TOKEN}&project={project['id']}"
@@ -155,6 +157,7 @@ class OwnNodes(ClusterTest):
         self.assertEqual(status(first, "/ui/session", session), 200)
         self.assertEqual(status(first, "/ui/api/v1/cluster", session), 200)
 
+    @pytest.mark.nightly("long-operations")
     def test_the_link_skips_a_stopped_node(self) -> None:
         stopped, running = self.create_nodes(2)
         for node in self.nodes:
@@ -167,6 +170,7 @@ class OwnNodes(ClusterTest):
             link = bessemer("console", *flags, *project, env=env).stdout
             self.assertEqual(link.partition("/ui/#")[0], running.url, project)
 
+    @pytest.mark.nightly("long-operations")
     def test_the_link_of_a_development_cluster_signs_in_over_tls(self) -> None:
         directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-"))
         self.addCleanup(shutil.rmtree, directory, ignore_errors=True)

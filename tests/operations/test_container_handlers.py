@@ -46,6 +46,7 @@ def python_image(**programs: str) -> bytes:
     return packed.getvalue()
 
 
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class ContainerHandlers(OwnNode, ProjectTest):
     @classmethod
@@ -133,6 +134,7 @@ class ContainerHandlers(OwnNode, ProjectTest):
         self.assertIn("Connection refused", self.run_task(probe, "--image", IMAGE))
         self.assert_stop_leaves_nothing()
 
+    @pytest.mark.slow
     def test_concurrent_tasks_share_a_container_across_a_restart(self) -> None:
         self.deploy("app", "--instance-concurrency", "3")
         command = "echo waiting >&2; until [ -e $TMPDIR/go ]; do sleep 0.05; done"
@@ -150,6 +152,7 @@ class ContainerHandlers(OwnNode, ProjectTest):
         wait_until("no instance", 60, lambda: not self.instances())
         self.assert_stop_leaves_nothing()
 
+    @pytest.mark.slow
     def test_a_restarted_node_finishes_the_task_of_a_busy_instance(self) -> None:
         self.deploy("app")
         command = "echo waiting >&2; until [ -e $TMPDIR/go ]; do sleep 0.05; done; echo done"

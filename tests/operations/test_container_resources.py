@@ -35,7 +35,7 @@ def image_with_a_volume() -> bytes:
     return packed.getvalue()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class ContainerResources(OwnNode, ProjectTest):
     @classmethod
@@ -85,6 +85,7 @@ class ContainerResources(OwnNode, ProjectTest):
     def explain(self, task: str) -> str:
         return self.output("task", "explain", task)
 
+    @pytest.mark.slow
     def test_a_volume_is_shared_only_as_it_was_granted(self) -> None:
         self.upload("write", "--volume", "media:/data")
         self.upload("read", "--volume", "media:/in:ro")
@@ -133,6 +134,7 @@ class ContainerResources(OwnNode, ProjectTest):
             self.assertEqual(os.listdir(self.nfs), [name])
             execute("umount", "--lazy", self.nfs)
 
+    @pytest.mark.slow
     def test_each_task_has_its_own_device_through_a_restart(self) -> None:
         self.upload("model", "--device", "gpu=1", "--volume", "media:/data")
         self.upload("plain")

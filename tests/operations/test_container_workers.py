@@ -45,6 +45,7 @@ def add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
     archive.addfile(entry, io.BytesIO(content))
 
 
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
     @classmethod
@@ -75,6 +76,7 @@ class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
         self.proxy.registry = lambda image, login: UNREACHABLE
         self.proxy.pulls.clear()
 
+    @pytest.mark.slow
     def test_results(self) -> None:
         self.check_results()
 
@@ -95,6 +97,7 @@ class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
         options = [word for change in ("ENV PATH=/bin", *changes) for word in ("--change", change)]
         cls.engine.docker("import", *options, "-", name, input=packed.getvalue())
 
+    @pytest.mark.slow
     def test_a_non_root_user_is_honored_without_privileges(self) -> None:
         self.make_image("user:1", "USER app")
         command = (
@@ -140,6 +143,7 @@ class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
             result = self.run_worker(image=image, command="touch ~/a && echo $HOME")
             self.assert_prints(result, "/mnt/tmp\n")
 
+    @pytest.mark.slow
     def test_root_runs_unprivileged_with_a_name_and_a_home(self) -> None:
         self.make_image("root:1", "USER root", "ENV HOME=/home/app")
         result = self.run_worker(image="root:1", command="echo $(id -u) $(whoami) $HOME")
@@ -185,6 +189,7 @@ class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
             with self.subTest(settings):
                 self.assert_prints(self.run_worker({"job": "python3 a"}, **settings), "python a\n")
 
+    @pytest.mark.slow
     def test_a_missing_default_image_is_pulled(self) -> None:
         self.upload({"job.rb": ""}, file_name="job.rb")
         self.wait_for_message(self.submit(), f"Cannot pull image ruby:slim: {UNREACHABLE}")
@@ -193,6 +198,7 @@ class ContainerWorkers(CommonCases, EndCases, RunnerCases, ProjectTest):
         result = self.script("cat /sys/class/net/eth0/mtu; echo $PPID")
         self.assert_prints(result, "1400\n1\n")
 
+    @pytest.mark.slow
     def test_a_reused_container_keeps_nothing_of_a_webhook(self) -> None:
         command = "cut -d' ' -f22 /proc/1/stat; echo ${HEADERS_FILE-unset} $(ls /mnt)"
         self.output("code", "upload", self.code, "--reuse", "--command", command)

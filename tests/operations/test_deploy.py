@@ -118,6 +118,7 @@ def outer(n):
 """
 
 
+@pytest.mark.nightly("long-operations")
 class Deploy(ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list:
@@ -177,6 +178,7 @@ class Deploy(ProjectTest):
         self.addCleanup(server.shutdown)
         return f"--url=http://127.0.0.1:{server.server_port}"
 
+    @pytest.mark.quick
     def test_every_setting_is_applied_once_and_reset_when_removed(self) -> None:
         (self.work / "lambda_job.py").write_text("def handler(event, context): pass\n")
         read_only = self.proxy(lambda _: False)
@@ -237,6 +239,7 @@ class Deploy(ProjectTest):
         self.assertTrue(self.get("queues/q")["paused"] and self.get("codes/job")["paused"])
         self.assertEqual(self.get("codes/job")["revision"], 1)
 
+    @pytest.mark.quick
     def test_prune_spares_messages_and_what_others_created(self) -> None:
         kept = 'queues.fan.subscribers.a.queue = "x"\n'
         self.write(f'{JOB}{kept}queues.fan.subscribers.b.queue = "y"\nqueues.old = {{}}')
@@ -262,7 +265,6 @@ class Deploy(ProjectTest):
         subscribers = self.get("queues/fan/subscribers")["subscribers"]
         self.assertEqual([one["name"] for one in subscribers], ["a", "manual"])
 
-    @pytest.mark.slow
     def test_a_deploy_that_stops_at_any_write_is_finished_by_the_next(self) -> None:
         answers: list[bool] = []
         url = self.proxy(lambda _: answers.pop(0) if answers else True)

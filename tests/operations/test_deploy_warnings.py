@@ -3,12 +3,15 @@
 import json
 import re
 
+import pytest
+
 from package_build_support import BuildTest
 
 KEY = "-----BEGIN PRIVATE KEY-----\nbm90IGEga2V5\n-----END PRIVATE KEY-----\n"
 TASK = "import bessemer\n@bessemer.task\ndef {}():\n    pass\n"
 
 
+@pytest.mark.nightly("long-operations")
 class Warnings(BuildTest):
     @classmethod
     def launch(cls, owner):

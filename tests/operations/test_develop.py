@@ -1,10 +1,13 @@
 """`bessemer init`, `deploy --watch`, and secrets from `.env` files."""
 
+import pytest
+
 from package_build_support import BuildTest
 from testkit.cli import binary, spawn
 from testkit.wait import wait_until
 
 
+@pytest.mark.nightly("long-operations")
 class Develop(BuildTest):
     @classmethod
     def launch(cls, owner):
@@ -13,6 +16,7 @@ class Develop(BuildTest):
         key.write_text("0a" * 32)
         return owner.start_cluster(1, encryption_key_file=str(key))
 
+    @pytest.mark.quick
     def test_each_template_works(self):
         for language in ("python", "node", "sh"):
             directory = self.new_directory(language)
@@ -84,6 +88,7 @@ class Develop(BuildTest):
         self.bessemer("deploy")
         self.assertEqual(self.output("code", "invoke", "hello").strip(), '"pa$$ word"')
 
+    @pytest.mark.quick
     def test_a_local_run_gets_masked_secrets(self):
         self.write({".env": "A=first\nB=second\n"})
         run = "run", "--command", "echo ${#A} ${#B} ${#C} $A", "--env-file", ".env"

@@ -34,6 +34,7 @@ class Report:
         return {it["check"] for it in self.findings if it["fix"]} - OF_HOST
 
 
+@pytest.mark.nightly("long-operations")
 class DoctorTest(GeneratingTest):
     def doctor(self, *words, **options):
         return Report(self.cli("doctor", "--json", *words, **options))
@@ -109,7 +110,6 @@ class DoctorTest(GeneratingTest):
         self.assertRegex(done.stdout, r"warning +config +node 2: .*allows task_user to read")
         self.assertNotIn(first.admin_token, done.stdout)
 
-    @pytest.mark.slow
     def test_a_frozen_node_a_lost_quorum_and_no_node(self):
         first, second, third = self.start_cluster()
         operator = self.cli("token", "create", "--operator", "--name", "o").stdout.strip()
@@ -176,6 +176,7 @@ class DoctorTest(GeneratingTest):
         found = self.local(file).of("certificates")
         self.assertRegex(found, "^warning: tls_cert_file .* not valid for 127.0.0.2.*addresses$")
 
+    @pytest.mark.quick
     def test_each_node_reports_its_own_faults(self):
         first, second, third = self.create_nodes()
         first.program = ["prlimit", "--nofile=256:256", *first.program]

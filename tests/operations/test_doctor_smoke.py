@@ -86,6 +86,7 @@ class SmokeTest(ProjectTest):
         self.assertIn("warning quorum there is only 1 voter", report)
 
 
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class ContainerSmokeTest(ClusterTest):
     def test_a_runner_with_an_image_and_one_without(self):

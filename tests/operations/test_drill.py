@@ -110,7 +110,7 @@ class DrillTest(ClusterTest):
         running.process.wait(60)
         self.assertEqual(projects(node), others)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_without_runners_it_checks_messages_and_transfers_through_a_balancer(self) -> None:
         nodes = self.start_cluster(runner_slots=0)
         turns = itertools.cycle([node.http for node in nodes])
@@ -124,7 +124,7 @@ class DrillTest(ClusterTest):
         self.assertGreater(report["counts"]["leader_transfers"], 0)
         self.assertGreater(report["counts"]["leader_changes"], 0)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_a_cluster_that_stays_down_is_unknown_and_the_next_drill_cleans_up(self) -> None:
         (node,) = self.start_cluster(1)
         drill = self.drill()
@@ -141,7 +141,7 @@ class DrillTest(ClusterTest):
         self.assertEqual(projects(node), set())
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 @pytest.mark.docker
 class ContainerTest(ClusterTest):
     def test_tasks_run_in_a_given_image_and_a_missing_image_is_unknown(self) -> None:

@@ -2,11 +2,14 @@
 
 import json
 
+import pytest
+
 from testkit import ProjectTest
 
 EARLY, OTHER = "ea" + "0123456789" * 2 + "ab", "ea" + "f" * 22
 
 
+@pytest.mark.nightly("long-operations")
 class EarlyIds(ProjectTest):
     def submit(self, key=None, **fields):
         headers = [("Authorization", f"Bearer {self.token}")]

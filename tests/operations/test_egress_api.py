@@ -6,6 +6,8 @@ Addresses are only data here: nothing connects to them, and no firewall rule is 
 import http.client
 import json
 
+import pytest
+
 from egress_support import VERIFIED_AT_MS, FakeRunner
 from testkit import ADMIN_TOKEN, ProjectTest, wait_until
 
@@ -15,6 +17,7 @@ WRONG = "198.51.100.1"
 HOSTILE = "no\r\nnft\x1b[2J\u202e"
 
 
+@pytest.mark.nightly("long-operations")
 class EgressTest(ProjectTest):
     """Each test starts without assignments and without egress runners."""
 
@@ -77,6 +80,7 @@ class EgressTest(ProjectTest):
         response = connection.getresponse()
         return response.status, response.headers.get_content_type(), response.read().decode()
 
+    @pytest.mark.quick
     def test_assign_release_and_return_to_the_hosts(self):
         self.assertEqual(self.uses(), ("host", []))
         done = self.egress("assign", B, A, A, "--project", self.project)
@@ -172,6 +176,7 @@ class EgressTest(ProjectTest):
         self.assertIn(B, self.egress("release", "--all", "--project", self.project).stdout)
         self.assertEqual(self.cluster_view()["addresses"], [])
 
+    @pytest.mark.quick
     def test_a_refused_request_changes_nothing(self):
         self.assign(A, set="taken", project="")
         before, own = self.cluster_view(), {"project": self.project}
@@ -270,6 +275,7 @@ class EgressTest(ProjectTest):
         self.egress("rules", "clear", *own)
         self.assertEqual((self.view()["rules"], self.view()["default_action"]), ([], "allow"))
 
+    @pytest.mark.quick
     def test_verify_reports_a_mismatch_although_a_standby_takes_over(self):
         self.assertIn("no egress address", self.egress("verify", status=1).stderr)
         first = self.runner("first", A, C)
@@ -293,6 +299,7 @@ class EgressTest(ProjectTest):
         problem = {"runner": "first", "address": A, "detail": f"The echo server saw {WRONG}"}
         self.assertEqual(self.cluster_view()["problems"], [problem])
 
+    @pytest.mark.quick
     def test_a_move_waits_for_tasks_and_can_be_cancelled(self):
         def state(task):
             return self.ok(self.call("GET", f"{self.v1}/tasks/{task}"))
@@ -385,6 +392,7 @@ class EgressTest(ProjectTest):
         self.assertIn("no node holds", status["hint"])
         self.ok(self.call("DELETE", f"{self.v1}/queues/http"))
 
+    @pytest.mark.quick
     def test_text_from_a_runner_stays_text(self):
         self.runner(HOSTILE, A, C, problem=HOSTILE, failure=HOSTILE)
         outputs = [

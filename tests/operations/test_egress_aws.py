@@ -37,6 +37,7 @@ def ip(line):
     subprocess.run(["ip", *line.split()], check=True)
 
 
+@pytest.mark.nightly("long-operations")
 @pytest.mark.root
 class AwsProviderTest(ClusterTest):
     def setUp(self):
@@ -122,6 +123,7 @@ class AwsProviderTest(ClusterTest):
         (address,) = ec2.describe_addresses()["Addresses"]
         self.assertEqual(address["NetworkInterfaceId"], here["NetworkInterfaceId"])
 
+    @pytest.mark.slow
     def test_signed_requests_undo_a_late_association(self):
         ec2 = self.start_stand_in()
         self.start_holder(ec2.url, MAC, {PRIVATE: PUBLIC}, AWS_SESSION_TOKEN="test/session+token=")
@@ -140,7 +142,6 @@ class AwsProviderTest(ClusterTest):
         self.assertEqual(ec2.association(PUBLIC), ("eni-here", PRIVATE))
         self.assertNotIn("cannot use an egress address", self.node.log())
 
-    @pytest.mark.slow
     def test_a_move_waits_for_a_push_and_the_next_leaves_from_the_standby(self):
         ec2, receiver = self.start_stand_in(), self.enterContext(Receiver())
         local = {"node-1": PRIVATE, "node-2": "10.0.0.10"}

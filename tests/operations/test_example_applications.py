@@ -80,18 +80,19 @@ class Example(ClusterTest):
         return self.ok(self.nodes[0].call("GET", f"/v1/projects/p/tasks?{query}"))["tasks"]
 
 
+@pytest.mark.nightly("long-sdks")
 class Applications(Example):
     def size(self, queue, field="size"):
         node = next(node for node in self.nodes if node.process.poll() is None)
         return self.ok(node.call("GET", f"/v1/projects/p/queues/{queue}"))[field]
 
+    @pytest.mark.quick
     def test_slack_command(self):
         self.start(1)
         self.follow("slack-command", blocks("slack-command", "sh run"))
         tasks = self.ok(self.nodes[0].call("GET", "/v1/projects/p/tasks"))["tasks"]
         self.assertEqual(len(tasks), 2, "the forged request must not start a task")
 
-    @pytest.mark.slow
     def test_flaky_receiver_through_a_leader_kill(self):
         self.start(3)
         leader = self.leader()
@@ -101,20 +102,17 @@ class Applications(Example):
         self.assertEqual(leader.process.wait(60), -signal.SIGKILL)
         self.assertEqual(self.size("failed-jobs"), 0)
 
-    @pytest.mark.slow
     def test_order_approval(self) -> None:
         self.start(1)
         self.follow("order-approval", blocks("order-approval", "sh run"))
         self.assertEqual(len(self.tasks("code=ship")), 2)
 
-    @pytest.mark.slow
     def test_document_pipeline(self) -> None:
         self.start(1)
         port = free_ports(2)
         ports = f"WEB_PORT={port} LLM_PORT={port + 1}\n"
         self.follow("document-pipeline", [ports, *blocks("document-pipeline", "sh run")])
 
-    @pytest.mark.slow
     def test_notifications(self) -> None:
         self.start(1)
         self.follow("notifications", blocks("notifications", "sh run"))
@@ -129,7 +127,6 @@ class Applications(Example):
         # In log time: five intervals of 200 ms, less the tolerance for a late start.
         self.assertGreaterEqual(acme[5] - acme[0], 900)
 
-    @pytest.mark.slow
     def test_stream_moderation(self):
         self.start(1)
         self.follow("stream-moderation", blocks("stream-moderation", "sh run"))
@@ -137,7 +134,7 @@ class Applications(Example):
         self.assertEqual(self.size("position"), 1)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class MediaPipeline(Example):
     def import_media_image(self, engine: containers.Engine) -> None:

@@ -12,8 +12,8 @@ from testkit import ProjectTest
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
 
 
+@pytest.mark.nightly("long-sdks")
 @pytest.mark.online
-@pytest.mark.slow
 class Examples(ProjectTest):
     def follow(self, name, *tools):
         for tool in tools:

@@ -59,6 +59,7 @@ class Go(ExampleTest):
     def test_readme(self) -> None:
         self.follow_readme()
 
+    @pytest.mark.nightly("long-sdks")
     def test_a_panic_and_bad_arguments_fail_only_their_tasks(self) -> None:
         shutil.copy(ROOT / "tests/conformance/apps/main.go", self.work)
         self.execute("go", "build", "-o", "app", ".")
@@ -76,7 +77,7 @@ class Go(ExampleTest):
         self.assertEqual(self.result(self.submit("whoami"))["pid"], pid)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Ruby(ExampleTest):
     def setUp(self) -> None:
         super().setUp()

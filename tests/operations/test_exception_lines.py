@@ -3,9 +3,12 @@
 import shlex
 import shutil
 
+import pytest
+
 from testkit import ProjectTest
 
 
+@pytest.mark.nightly("long-operations")
 class ExceptionLines(ProjectTest):
     def check(self, program: str, flag: str, source: str, line: str) -> None:
         if not (found := shutil.which(program, path="/usr/local/bin:/usr/bin")):

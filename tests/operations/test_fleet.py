@@ -171,6 +171,7 @@ class FleetTest(ClusterTest):
         (delivery,) = receiver.wait("/hook", 1)
         self.assertEqual(delivery.text, "hooks")
 
+    @pytest.mark.nightly("long-operations")
     def test_bad_requests_are_refused(self):
         self.start(1)
         missing = self.cli("runner", "drain", "nobody")

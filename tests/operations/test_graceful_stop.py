@@ -94,7 +94,7 @@ class GracefulStop(ClusterTest):
         self.assertEqual([response_of(each).status for each in stalled], [503, 503, 503, 500])
         self.assertEqual(self.node.process.wait(60), 0)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_short_drain_still_responds_and_releases_jobs(self) -> None:
         self.start(drain_ms_max=2000)
         holder, stalled = self.beanstalkd(), self.send(self.posts()[0][:-1])

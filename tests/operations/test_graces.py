@@ -89,7 +89,7 @@ class DeadMachine(GraceTest):
         self.assertEqual((self.ended(held)["state"], self.result(waiting)), ("cancelled", "ran"))
         self.assertEqual(self.lost_items(), [])
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_a_grace_does_not_outlast_the_timeout_and_the_kill_time(self) -> None:
         options = 'limit="crm", timeout="10s", disconnect_grace="1h"'
         (self.work / "tasks.py").write_text(TASKS.replace('limit="crm"', options, 1))
@@ -99,6 +99,7 @@ class DeadMachine(GraceTest):
         self.start("tasks", TMPDIR=str(self.work / "elsewhere")).ready()
         self.assertEqual(self.result(self.submit("other")), "ran")
 
+    @pytest.mark.nightly("long-operations")
     def test_an_operator_ends_the_graces_of_a_lost_runner(self) -> None:
         token = self.work / "token"
         token.touch(0o600)

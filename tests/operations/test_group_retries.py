@@ -5,6 +5,8 @@ import re
 import sys
 from typing import Any
 
+import pytest
+
 from testkit import ROOT, ProjectTest
 
 PYTHON = """
@@ -39,6 +41,7 @@ const { GroupHandle, TaskHandle } = require(process.argv[2]);
 """
 
 
+@pytest.mark.nightly("long-operations")
 class GroupRetries(ProjectTest):
     def get(self, path: str) -> Any:
         return self.ok(self.call("GET", f"{self.v1}/{path}"))
@@ -76,6 +79,7 @@ class GroupRetries(ProjectTest):
         self.assertNotIn("_failed", json.dumps(self.get("attention")))
         self.assertIn("retry_task_group", json.dumps(self.get("audit")))
 
+    @pytest.mark.quick
     def test_a_scoped_token_needs_the_callback_the_members_and_their_pools(self) -> None:
         self.put_code("job", "true")
         ids = self.create(tasks=[{"code": "job", "pool": "gpu"}], then={"queue": "q"}, seal=True)

@@ -35,8 +35,8 @@ class HandlerTest(PackageTest):
         return self.ended(self.output("task", "submit", "job", payload).strip())
 
 
+@pytest.mark.nightly("long-workers")
 class Settings(HandlerTest):
-    @pytest.mark.slow
     def test_the_module_is_found_in_any_layout(self):
         self.files({"app/job.py": JOB, "app/other.py": ""})
         (self.work / "flat.zip").write_bytes(zip_of({"job.py": JOB}))
@@ -48,7 +48,6 @@ class Settings(HandlerTest):
                 self.assertEqual(self.starts(), PYTHON | {"handler": handler})
                 self.assertEqual(self.invoke()["event"], 1)
 
-    @pytest.mark.slow
     def test_what_runs_is_inferred_or_refused(self):
         self.files({"index.mjs": ""})
         (self.work / "go.zip").write_bytes(zip_of({"bootstrap": ""}))
@@ -112,7 +111,7 @@ class Settings(HandlerTest):
         self.assertIn("KeyError", self.bessemer(*run, "fail", status=1).stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-workers")
 class Standby(HandlerTest):
     """On a dedicated runner, which needs the plan, the package and the secrets over gRPC."""
 

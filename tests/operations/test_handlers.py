@@ -125,11 +125,13 @@ class HandlerTest(ProjectTest):
         return [path.parent.name for path in paths if is_marked(path)]
 
 
+@pytest.mark.nightly("long-workers")
 class Handlers(HandlerTest):
     @classmethod
     def launch(cls, owner):
         return cls.launch_dev({})
 
+    @pytest.mark.quick
     def test_each_task_has_its_own_log_and_token(self):
         self.upload("--allow", "read:*")
         url = f"os.environ['BESSEMER_URL'] + '{self.v1}/queues'"
@@ -141,6 +143,7 @@ class Handlers(HandlerTest):
         third = self.submit("[os.environ.get(name) for name in ('TASK_ID', 'BESSEMER_TOKEN')]")
         self.assertEqual(self.result(third), [third, None])
 
+    @pytest.mark.quick
     def test_an_exception_is_masked_and_keeps_the_instance_until_its_secret_changes(self):
         secret = f"{self.v1}/secrets/KEY"
         self.ok(self.call("PUT", secret, {"value": "hunter22"}))
@@ -175,7 +178,6 @@ class Handlers(HandlerTest):
         self.upload_functions({"one.py": CONNECTED, "two.py": CONNECTED}, *names)
         self.assertEqual([self.value("a", name) for name in names * 2], [True] * 6)
 
-    @pytest.mark.slow
     def test_an_exit_a_timeout_and_a_cancellation_do_not_harm_the_next_task(self):
         self.upload()
         self.assertIn("exit code 0, the handler's process exited", self.failure("os._exit(0)"))
@@ -186,7 +188,6 @@ class Handlers(HandlerTest):
         self.assertEqual(self.value("1 + 1"), 2)
         self.assertEqual(len(self.processes()), 1)
 
-    @pytest.mark.slow
     def test_wrong_responses_are_reported_on_their_own_task(self):
         self.upload()
         instance = self.value("INSTANCE")
@@ -214,6 +215,7 @@ class Handlers(HandlerTest):
         self.assertIn("between tasks", lines[0])
         self.assertEqual(lines[1:], ["x" * 4096, "[bessemer] This task starts here.", "own"])
 
+    @pytest.mark.quick
     def test_a_failed_start_names_its_cause(self):
         self.upload(source="import missing_module")
         cause = "ModuleNotFoundError: No module named 'missing_module' (at startup)"
@@ -222,6 +224,7 @@ class Handlers(HandlerTest):
         self.put_code("plain", "echo hello", warm=True)
         self.assertIn("before it asked the Runtime API", self.failure("", "plain"))
 
+    @pytest.mark.quick
     def test_node_modules_of_both_kinds(self):
         if not shutil.which("node"):
             self.skipTest("node is not installed")
@@ -291,6 +294,7 @@ class Limits(HandlerTest):
         wait_until("the oldest is stopped", 30, lambda: len(self.processes()) == 2)
         self.assertNotIn(self.value("INSTANCE"), instances)
 
+    @pytest.mark.nightly("long-workers")
     @pytest.mark.root
     def test_a_leaking_instance_is_replaced_before_it_fails_a_task(self):
         self.upload()
@@ -299,6 +303,7 @@ class Limits(HandlerTest):
         self.assertIn("memory limit of 128 MiB", self.failure("len(b'x' * (200 << 20))"))
         self.assertEqual(self.value("1 + 1"), 2)
 
+    @pytest.mark.nightly("long-workers")
     def test_an_import_that_hangs_fails_its_task(self):
         self.upload(source="import time; time.sleep(100)")
         found = self.ended(self.submit("", timeout_ms=1000))
@@ -370,6 +375,7 @@ class Restarts(HandlerTest):
 class Expiry(HandlerTest):
     config = {"handler_idle_ms_max": 1000}
 
+    @pytest.mark.nightly("long-workers")
     def test_an_idle_instance_is_stopped(self):
         self.upload()
         self.value("INSTANCE")

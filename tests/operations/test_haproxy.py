@@ -10,7 +10,7 @@ import pytest
 from testkit import ROOT, ClusterTest, Unknown, Unsent, free_ports, request, spawn, wait_until
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class Example(ClusterTest):
     def poll_through_haproxy(self):
         """Starts a long poll that waits on the node. Returns the future of its response."""

@@ -6,6 +6,8 @@ import shutil
 import tomllib
 from typing import Any
 
+import pytest
+
 from testkit import binary, free_ports, until_applied, wait_until
 from tls_support import GeneratedNode, GeneratingTest
 
@@ -13,6 +15,7 @@ NEW = "bessemer-restored"
 SHARED = ("ca.pem", "admin.token", "encryption.key")
 
 
+@pytest.mark.slow
 class InitFromTest(GeneratingTest):
     def files(self, directory: pathlib.Path) -> dict[pathlib.Path, bytes]:
         return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}

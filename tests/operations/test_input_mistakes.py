@@ -3,6 +3,8 @@
 import json
 import sys
 
+import pytest
+
 from testkit import ROOT, binary
 from worker_command_support import WorkerTest
 
@@ -22,6 +24,7 @@ def handler(event, context):
 """
 
 
+@pytest.mark.nightly("long-operations")
 class Mistakes(WorkerTest):
     @classmethod
     def launch(cls, owner):

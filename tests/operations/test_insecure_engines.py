@@ -15,6 +15,7 @@ def security_option(name: str) -> dict:
     return {"/info": {"SecurityOptions": [f"name={name}"]}}
 
 
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class InsecureEngines(ClusterTest):
     @classmethod
@@ -49,6 +50,7 @@ class InsecureEngines(ClusterTest):
     def test_podman(self) -> None:
         self.check_node(PODMAN, "projects can reach each other")
 
+    @pytest.mark.slow
     def test_rootless(self) -> None:
         self.check_node(security_option("rootless"), "the runner's user on the host", uid="0")
 
@@ -79,6 +81,7 @@ class InsecureEngines(ClusterTest):
         wait_until("the warning", 30, lambda: "projects can reach each other" in log.read_text())
         self.assertEqual(self.uid_of_task("own"), "65533")
 
+    @pytest.mark.slow
     def test_it_allows_neither_missing_cgroups_nor_an_egress_firewall(self) -> None:
         self.proxy.amendments = {"/info": {"CgroupDriver": "none"}}
         [node] = self.create_nodes(1, container_engine=str(self.proxy.path))

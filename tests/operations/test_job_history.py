@@ -72,7 +72,7 @@ class Jobs(HistoryTest, WorkerTest):
             self.assertRegex(message, "its result was deleted.*submit a new group")
         self.assertEqual(self.kept(), set())
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_handle_outlasts_the_oldest_retries_of_a_long_job(self) -> None:
         self.put_code("job", "false")
         handle: bessemer.TaskHandle[Any] = bessemer.TaskHandle(*self.submit("job"))
@@ -136,7 +136,7 @@ class FullDisk(HistoryTest):
 
 
 @pytest.mark.root
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class SmallDisk(HistoryTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:

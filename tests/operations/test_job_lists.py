@@ -4,6 +4,8 @@ import json
 import shlex
 from typing import Any
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 
 SUBMIT = """
@@ -14,6 +16,7 @@ urllib.request.urlopen(urllib.request.Request(url, b'{"tasks": [{"code": "flaky"
 """
 
 
+@pytest.mark.nightly("long-operations")
 class Jobs(ProjectTest):
     def api(self, method: str, path: str, body: object = None) -> Any:
         return self.ok(self.call(method, f"{self.v1}/{path}", body))

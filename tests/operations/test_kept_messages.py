@@ -3,6 +3,8 @@
 import json
 import sys
 
+import pytest
+
 from sqs_support import SqsTest
 from test_old_settings import COMPAT, restore
 from test_push_delivery import Pushing
@@ -13,6 +15,7 @@ from testkit.receiver import ALLOW_LOOPBACK, Receiver
 WEEK_MS = 604_800_000
 
 
+@pytest.mark.nightly("long-operations")
 class Defaults(Pushing, ProjectTest):
     config = ALLOW_LOOPBACK
 
@@ -132,6 +135,7 @@ class Defaults(Pushing, ProjectTest):
             self.assertEqual((*flags, push["subscribers"][0]["delivered_on_202"]), (True,) * 3)
 
 
+@pytest.mark.nightly("long-operations")
 class Sqs(SqsTest):
     def test_sqs_shows_its_longest_retention_and_writes_it_back_harmlessly(self) -> None:
         self.ok(self.call("PUT", f"{self.v1}/queues/native", {}))

@@ -136,19 +136,19 @@ class ClientCases:
             self.assertEqual(self.log_of(reply.task), f"call {calls}\n")
 
 
+@pytest.mark.nightly("long-workers")
 class PythonClients(ClientCases, ProjectTest):
+    @pytest.mark.quick
     def test_awslambdaric(self) -> None:
         self.deploy(ECHO, OFFICIAL_CLIENT)
         self.check_echo("LookupError: no such order")
         self.assertEqual(self.invoke(b"\xff\x00").json()["event"], "ff00")
 
-    @pytest.mark.slow
     def test_awslambdaric_reports_a_failed_import(self) -> None:
         self.deploy("import absent", OFFICIAL_CLIENT)
         reply = self.assert_fails(b"", "Runtime.ImportModuleError")
         self.assertIn("No module named 'absent'", self.output("task", "logs", reply.task))
 
-    @pytest.mark.slow
     def test_powertools_fails_single_messages(self) -> None:
         self.deploy(BATCH, LOADER)
         queue, attributes = f"{self.v1}/queues/q", {"tag": {"type": "String", "value": "t"}}
@@ -172,7 +172,6 @@ class PythonClients(ClientCases, ProjectTest):
         dead = self.ok(self.call("GET", f"{self.v1}/queues/dead/messages?count=9"))["messages"]
         self.assertEqual([message["body"] for message in dead], ["poison"])
 
-    @pytest.mark.slow
     def test_fastapi_through_mangum(self) -> None:
         def request(method: str, path: str, body: bytes = b"", headers: dict | None = None):
             # With a token in its URL, a preflight request reaches the application.
@@ -209,7 +208,6 @@ class PythonClients(ClientCases, ProjectTest):
             self.assertEqual(request("POST", "/reverse", b"a=1").body, b"1=a")
             self.assertEqual(request("GET", "/old/").headers["Location"], "../../api/old")
 
-    @pytest.mark.slow
     def test_powertools_resolvers(self) -> None:
         self.deploy(RESOLVERS, LOADER)
         form = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -226,7 +224,7 @@ class PythonClients(ClientCases, ProjectTest):
 
 @pytest.mark.slow
 @pytest.mark.online
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class RustClient(ClientCases, ProjectTest):
     def test_lambda_runtime(self) -> None:
         cache = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache")

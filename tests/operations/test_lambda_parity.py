@@ -95,8 +95,8 @@ class LoaderTest(ProjectTest):
         self.assertEqual(task.get("cause"), "raised", (code, event))
 
 
+@pytest.mark.nightly("long-workers")
 class Loaders(LoaderTest):
-    @pytest.mark.slow
     def test_python_agrees_with_awslambdaric(self) -> None:
         self.upload("aws", "--warm", "--", sys.executable, "-m", "awslambdaric", "app.handler")
         self.upload("plain", "--handler", "app.handler")
@@ -127,6 +127,7 @@ class Loaders(LoaderTest):
         self.ok(self.call("POST", f"{path}/messages", {"messages": [{"body": body}]}))
         wait_until("the ack", 30, lambda: self.ok(self.call("GET", path))["activity"]["acked"])
 
+    @pytest.mark.quick
     def test_an_error_keeps_its_type_and_hint_whatever_its_text(self) -> None:
         self.upload("python", "--handler", "app.handler", "--retries", "1")
         self.upload_node("node", "two", "--retries", "1")
@@ -162,6 +163,7 @@ class Loaders(LoaderTest):
             found = self.ended(self.output("task", "submit", "late").strip())
             self.assertEqual((found["state"], found["message"][-4:]), ("error", "late"))
 
+    @pytest.mark.quick
     def test_a_task_does_not_break_the_next(self) -> None:
         self.upload("python", "--handler", "app.handler")
         self.upload_node("node", "two")
@@ -199,7 +201,6 @@ class Loaders(LoaderTest):
         ]:
             self.assertEqual(self.value("three", event), expected, event)
 
-    @pytest.mark.slow
     def test_the_manuals_example_reports_to_sentry(self) -> None:
         envelopes: queue.Queue[bytes] = queue.Queue()
 
@@ -251,11 +252,13 @@ class PrivateTmp(LoaderTest):
         env = {"PATH": os.defpath, "HOME": str(self.work), "TMPDIR": str(self.work)}
         return self.execute(*prefix, program, *run, self.append, env=env, status=None)
 
+    @pytest.mark.nightly("long-workers")
     def test_an_unprivileged_runner_uses_a_user_namespace(self) -> None:
         done = self.run_under("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
         self.assertIn('"x"', done.stdout, done.stderr)
         self.assertFalse(self.file.exists())
 
+    @pytest.mark.nightly("long-workers")
     def test_a_runner_without_namespaces_says_so(self) -> None:
         # The limit applies only inside the new user namespace.
         forbid = 'echo 0 > /proc/sys/user/max_mnt_namespaces && exec "$@"'

@@ -21,6 +21,7 @@ def album():
 """
 
 
+@pytest.mark.nightly("long-operations")
 class Parents(WorkerTest):
     def get(self, path: str) -> Any:
         return self.ok(self.call("GET", f"{self.v1}/{path}"))
@@ -81,7 +82,6 @@ class Parents(WorkerTest):
         self.assertEqual([it["arguments"] for it in members], [*expected.values()])
         self.assertNotIn("arguments", self.get("task-groups/g/members")["members"][0])
 
-    @pytest.mark.slow
     def test_a_function_in_a_worker_is_the_parent_of_its_group(self) -> None:
         (self.work / "tasks.py").write_text(APPLICATION)
         self.write_manifest()

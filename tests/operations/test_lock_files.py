@@ -106,6 +106,7 @@ class Python(PythonLayoutTest):
         self.assertIn("with pip", self.deploy(env=self.pip))
         self.assertTrue(self.has_gauge(1))
 
+    @pytest.mark.nightly("long-operations")
     def test_what_cannot_be_applied_fails_with_a_way_out(self) -> None:
         def locked(*dependencies: str, source: str = "") -> dict[str, str]:
             return {"pyproject.toml": project("app", *dependencies), "poetry.lock": LOCKED + source}
@@ -134,6 +135,7 @@ class Python(PythonLayoutTest):
         self.assertTrue(self.has_gauge(2))
 
 
+@pytest.mark.nightly("long-operations")
 class Node(NodeLayoutTest):
     def setUp(self) -> None:
         super().setUp()

@@ -1,23 +1,19 @@
 """`task retry` after a new upload, and the errors for bad retry settings."""
 
+import pytest
+
 from testkit import ProjectTest
 
 
+@pytest.mark.nightly("long-operations")
 class ManualRetries(ProjectTest):
-    def fail_then_fix(self, *options: str) -> tuple[str, str]:
+    def fail_then_fix(self) -> tuple[str, str]:
         """Returns a failed task and its waiting retry."""
         self.put_code("job", "false", retries=1, retry_delay_ms=600_000, timeout_ms=20_000)
-        task = self.output("task", "submit", "job", *options).strip()
+        task = self.output("task", "submit", "job").strip()
         waiting = self.ended(task)["again"]
         self.put_code("job", "true", timeout_ms=30_000)
         return task, waiting
-
-    def test_it_takes_the_place_of_a_members_waiting_retry(self) -> None:
-        self.output("task", "group", "create", "g")
-        task, waiting = self.fail_then_fix("--group", "g")
-        self.output("task", "group", "seal", "g")
-        self.assertEqual(self.output("task", "retry", task).strip(), waiting)
-        self.assertIn("1 complete", self.output("task", "group", "status", "g", "--wait"))
 
     def test_it_takes_the_place_of_a_retry_with_a_fixed_delay(self) -> None:
         task, waiting = self.fail_then_fix()

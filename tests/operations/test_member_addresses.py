@@ -43,7 +43,7 @@ class Replacement(AddressTest):
         self.set_up_cluster(1)
         self.replace_all(["in_python"])
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_three_nodes_and_restarts_afterwards(self) -> None:
         self.set_up_cluster(3)
         file = self.work / "fallback"
@@ -61,7 +61,7 @@ class Replacement(AddressTest):
         for name in "in_python", "on_runner":
             self.assert_completes(self.submit(name, self.work / "gate"))
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_a_worker_returns_to_its_configured_address(self) -> None:
         self.set_up_cluster(3)
         leader = self.leader()

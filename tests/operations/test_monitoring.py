@@ -63,14 +63,14 @@ SERVER_ERRORS = 'bessemer_http_requests_total{status=~"500|503"}'
 
 
 class Files(unittest.TestCase):
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_promtool_accepts_the_example_and_passes_the_rule_tests(self):
         require("promtool")
         execute("promtool", "check", "config", FOLDER / "prometheus.yml")
         suites = sorted(FOLDER.glob("tests/*.yml"))
         execute("promtool", "test", "rules", *suites)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_alerts_are_right_when_recorded_series_are_one_interval_old(self):
         """Prometheus may evaluate any group of recording rules after the alerts that read it."""
         require("promtool")
@@ -155,7 +155,7 @@ class Files(unittest.TestCase):
         self.assertEqual({panel["datasource"]["uid"] for panel in PANELS}, {"${datasource}"})
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class RealCluster(unittest.TestCase):
     """Prometheus scrapes three nodes as the cluster `all`, and one of them again as `one`."""
 

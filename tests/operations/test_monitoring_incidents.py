@@ -37,7 +37,7 @@ class Echo(http.server.BaseHTTPRequestHandler):
         pass
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class Incidents(WorkerTest):
     """The rules have no `for` here, so each alert fires as soon as its condition holds."""
 
@@ -185,7 +185,7 @@ class Incidents(WorkerTest):
         self.assert_firing("EgressUnverified")
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class IncidentsWithDelays(Incidents):
     """The rules are as they are shipped, so this takes 13 minutes."""
 

@@ -35,6 +35,7 @@ class MoveWaiting(BuildTest):
         self.assertEqual(self.log_of(waiting), "good\n")
         self.assertIn("move_waiting_tasks", json.dumps(self.get("audit")))
 
+    @pytest.mark.nightly("long-operations")
     def test_the_template_follows_a_hotfix(self):
         self.bessemer("init", "sh")
         self.bessemer("deploy")
@@ -50,7 +51,7 @@ class MoveWaiting(BuildTest):
             self.assertEqual(self.get("codes/hello").get("revision_policy"), policy)
         self.assertEqual(self.ended(task)["revision"], 2)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_both_sdks_declare_the_policy(self):
         root = self.work
         for language, file, option in (
@@ -65,7 +66,7 @@ class MoveWaiting(BuildTest):
             self.bessemer("deploy")
             self.assertEqual(self.get("codes/hello")["revision_policy"], "pinned")
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_the_flag_works_at_the_limit_of_revisions(self):
         for _ in range(100):
             self.put_pinned("true")

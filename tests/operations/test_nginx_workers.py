@@ -58,6 +58,7 @@ def start_worker(cluster, tmp_path):
         yield start
 
 
+@pytest.mark.nightly("long-workers")
 def test_a_worker_says_that_a_proxy_does_not_forward_grpc(cluster, start_worker, tmp_path):
     certificate = cluster.directory / "node-1/node.pem"
     ports = {listen: free_ports(1) for listen in ("", "http2", "ssl", "ssl http2")}
@@ -80,6 +81,7 @@ def test_a_worker_says_that_a_proxy_does_not_forward_grpc(cluster, start_worker,
         assert workers["ssl"].process.wait(60) == 8
 
 
+@pytest.mark.nightly("long-workers")
 def test_a_worker_says_that_a_proxy_cannot_reach_a_node(start_worker, tmp_path):
     closed = free_ports(1)
     actions = {502: f"grpc_pass 127.0.0.1:{closed}", 503: "return 503", 504: "return 504"}

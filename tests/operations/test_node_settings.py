@@ -176,8 +176,8 @@ class InventoryTest(GeneratingTest):
                 self.assertEqual(found, [], path)
 
 
+@pytest.mark.nightly("long-operations")
 class DifferencesTest(GeneratingTest):
-    @pytest.mark.slow
     def test_nodes_that_differ_are_reported_until_they_agree(self):
         networks = ["10.0.0.0/8", "192.168.0.0/16"]
         first, second, third = self.create_nodes(runner_slots=1, push_allow_networks=networks)
@@ -230,7 +230,7 @@ class DifferencesTest(GeneratingTest):
 
 
 @pytest.mark.docker
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class GeneratedImagesTest(GeneratingTest):
     def test_a_script_runs_in_an_image_that_init_named(self):
         engine = self.enterContext(containers.engine_or_skip())

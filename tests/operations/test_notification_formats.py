@@ -23,6 +23,7 @@ routing_key_env = "KEY"
 """
 
 
+@pytest.mark.nightly("long-operations")
 class NotificationFormatTest(ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
@@ -72,6 +73,7 @@ class NotificationFormatTest(ProjectTest):
         what = f"a message with {part!r}"
         return wait_until(what, 60, lambda: next((it for it in service.shown if part in it), None))
 
+    @pytest.mark.quick
     def test_each_chat_shows_the_project_and_the_subject(self) -> None:
         services = self.add_chats()
         self.pause("orders")
@@ -86,6 +88,7 @@ class NotificationFormatTest(ProjectTest):
         self.assertRegex(self.notify("test", "teams"), "^accepted\n.*check that it arrives")
         self.assertIn("Test message", services["teams"].shown[-1])
 
+    @pytest.mark.quick
     def test_pagerduty_resolves_the_alert_that_it_triggered(self) -> None:
         pager, service = self.add_pager()
         self.pause("orders", "mail")
@@ -99,6 +102,7 @@ class NotificationFormatTest(ProjectTest):
         self.assertRegex(self.notify("test", "n"), "^accepted")
         self.assertEqual(service.refusals, [])
 
+    @pytest.mark.quick
     def test_a_new_routing_key_gets_the_open_alerts(self) -> None:
         old, new = PagerDuty(WRONG_KEY), PagerDuty()
         self.receiver.script(HOOK, Service(old, 202))
@@ -115,6 +119,7 @@ class NotificationFormatTest(ProjectTest):
         self.shown(service, "resolved")
         self.assertEqual((len(service.shown), new.alerts), (2, {}))
 
+    @pytest.mark.quick
     def test_discord_confirms_messages_and_gets_none_after_a_404(self) -> None:
         self.receiver.script(HOOK, Reply(404, body=b'{"message": "Unknown Webhook"}'))
         self.notify("add", "n", "--url", f"{self.url}?thread_id=7", "--format", "discord")
@@ -132,6 +137,7 @@ class NotificationFormatTest(ProjectTest):
         self.notify("add", "n", "--url", self.receiver.script("/new", service))
         self.shown(service, "orders")
 
+    @pytest.mark.quick
     def test_a_refused_message_is_sent_in_its_minimal_form(self) -> None:
         self.receiver.script(HOOK, Reply(400, body=f"invalid_blocks at {HOOK}".encode()), 200)
         self.notify("add", "n", "--url", self.url)
@@ -146,7 +152,6 @@ class NotificationFormatTest(ProjectTest):
         self.assertRegex(self.notify("list"), "refused a message at .*400: invalid_blocks at /")
         self.assertIn("invalid_blocks", self.notify("show", "n"))
 
-    @pytest.mark.slow
     def test_a_message_that_is_refused_in_both_forms_holds_up_no_later_one(self) -> None:
         def show(body: Body) -> str:
             require(not any(it["subject"] == "poison" for it in body["appeared"]), "bad subject")
@@ -161,7 +166,6 @@ class NotificationFormatTest(ProjectTest):
         self.pause("orders")
         self.shown(service, "orders")
 
-    @pytest.mark.slow
     def test_alerts_that_a_wrong_routing_key_lost_are_repeated_with_the_right_one(self) -> None:
         pager, _ = self.add_pager(WRONG_KEY)
         self.assertIn("400: Invalid routing key ***", self.notify("test", "n", status=1))
@@ -179,7 +183,6 @@ class NotificationFormatTest(ProjectTest):
         self.assertIn("routing_key", self.run_cli("audit", "list", "--json"))
         self.assertNotIn(ROUTING_KEY, self.node.log())
 
-    @pytest.mark.slow
     def test_long_and_hostile_errors_stay_text_within_each_limit(self) -> None:
         services = self.add_chats(include_errors=True, kinds=["tasks_failed"])
         mutes = [f"{self.v1}/notifications/{name}/mute" for name in services]
@@ -206,7 +209,6 @@ class NotificationFormatTest(ProjectTest):
             if name in ("google_chat", "mattermost"):
                 self.assertNotRegex(text, "<!|<users", name)
 
-    @pytest.mark.slow
     def test_the_minimal_form_of_each_format_is_valid(self) -> None:
         services = self.add_chats()
         for name, service in services.items():
@@ -219,7 +221,6 @@ class NotificationFormatTest(ProjectTest):
             self.assertRegex(text, r"Project .*Queue paused: orders\.?$", name)
             self.assertNotIn("http", text)
 
-    @pytest.mark.slow
     def test_a_group_is_named_by_its_functions(self) -> None:
         services = self.add_chats(kinds=["task_group_failed"])
         self.notify("add", "n", "--url", self.url, "--kind", "task_group_failed")
@@ -236,7 +237,6 @@ class NotificationFormatTest(ProjectTest):
         self.ok(self.call("DELETE", f"{self.v1}/task-groups/{name}"))
         self.assertIn("2 × thumbnail", self.shown(services["teams"], "Cleared"))
 
-    @pytest.mark.slow
     def test_bad_settings_are_explained(self) -> None:
         key = ["--routing-key-env", "KEY", "--url", self.url]
         for arguments, expected in [
@@ -256,7 +256,6 @@ class NotificationFormatTest(ProjectTest):
         self.notify("add", "m", "--url", mattermost, "--format=json")
         self.assertRegex(self.notify("list"), "m +json")
 
-    @pytest.mark.slow
     def test_the_manifest_takes_the_routing_key_from_the_environment(self) -> None:
         manifest = self.work / "bessemer.app.toml"
         manifest.write_text(MANIFEST)

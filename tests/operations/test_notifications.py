@@ -121,7 +121,7 @@ class NotificationTest(ProjectTest):
             self.assertEqual(response.status, 403 if status else 200)
         self.notify(*add, "--cluster", status=6)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_mute_and_a_filter_stop_messages_but_not_heartbeats(self):
         url = self.receiver.url
         self.notify("add", "muted", "--url", url("/muted"), "--heartbeat-url", url("/beat"))
@@ -135,7 +135,7 @@ class NotificationTest(ProjectTest):
         self.notify("unmute", "muted")
         reported(self.receiver, "appeared", "code_paused", "resize", "/muted")
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_errors_are_sent_on_request_and_stay_text(self):
         url, error = self.receiver.url, '<!channel> @here <http://a.invalid|"é"> \\'
         self.notify("add", "plain", "--url", self.url)
@@ -158,7 +158,7 @@ class NotificationTest(ProjectTest):
         self.assertNotRegex(slack, "<!|@here|http://a")
         self.assertNotIn("the-payload", slack + self.receiver.bodies("/errors")[0])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_the_manifest_takes_the_url_from_the_environment(self):
         def deploy(*arguments, url="", **options):
             done = self.bessemer("deploy", *arguments, env={"HOOK": url}, **options)
@@ -200,6 +200,7 @@ class ClusterNotificationTest(ClusterTest):
         url = self.receiver.url(HOOK)
         return self.cli("notify", "add", "ops", "--cluster", "--url", url, status=status)
 
+    @pytest.mark.nightly("long-operations")
     def test_a_missing_key_and_a_denied_address_name_their_settings(self):
         (node,) = self.start_cluster(1)
         self.assertIn("encryption_key_file", self.add(status=None).stderr)

@@ -7,6 +7,8 @@ import resource
 import socket
 import subprocess
 
+import pytest
+
 import testkit
 
 CONNECTIONS = 1050
@@ -16,6 +18,7 @@ def file_limits(pid):
     return resource.prlimit(pid, resource.RLIMIT_NOFILE)
 
 
+@pytest.mark.slow
 class OpenFiles(testkit.ClusterTest):
     def setUp(self):
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -106,7 +106,7 @@ class OpenApiTest(ProjectTest):
     def test_the_main_operations_conform_to_the_document(self):
         self.check_operations(SMOKE)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("openapi")
     def test_the_server_conforms_to_its_document(self):
         self.check_operations()
 

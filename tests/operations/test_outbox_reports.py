@@ -1,10 +1,13 @@
 """What an application's outbox reports to the cluster."""
 
+import pytest
+
 from testkit import ProjectTest
 
 KEYS = [f"bessemer-outbox:{number}" for number in range(3)]
 
 
+@pytest.mark.nightly("long-operations")
 class OutboxReports(ProjectTest):
     def report(self, **body):
         return self.call("POST", f"{self.v1}/outbox/reports", body)

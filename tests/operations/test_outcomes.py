@@ -88,7 +88,7 @@ class OutcomesTest(ProjectTest):
         listed = sum(task["run_ms"] for task in self.get("tasks")["tasks"])
         self.assertEqual(listed, self.get("codes/job/stats")["run_ms"])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_skipped_schedule_names_its_task(self) -> None:
         self.output("code", "upload", "job", "--command", "true")
         self.output("code", "pause", "job")

@@ -74,7 +74,7 @@ class Python(BuildTest):
         self.assertNotIn("installing", report)
         self.assertRegex(report, "tasks.py:5: .*iniconfig.* is not in the package")
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_both_installers_build_the_same_zip_for_another_platform(self):
         marker = f'leaf; python_version == "3.9" and platform_machine == "{OTHER}"'
         self.wheel("top", marker, "bessemer", tag=OTHER_TAG)
@@ -93,6 +93,7 @@ class Python(BuildTest):
             self.assertEqual(self.architecture(), OTHER)
         self.assertIn(UNCHANGED, done.stdout)
 
+    @pytest.mark.nightly("long-operations")
     def test_a_missing_wheel_is_traced_to_its_line(self):
         self.wheel("fine")
         self.wheel("top", "middle")
@@ -117,7 +118,7 @@ class Python(BuildTest):
         self.assertIn("that match python_version = ", self.bessemer("deploy").stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class Node(BuildTest):
     def test_tarballs_are_installed_again_only_when_they_change(self):
         self.manifest(modules=["tasks.mjs"])
@@ -136,6 +137,7 @@ class Node(BuildTest):
         self.bessemer("deploy")
         self.assertEqual(self.output("code", "invoke", "hello").strip(), "2")
 
+    @pytest.mark.slow
     def test_the_lock_file_pins_versions(self):
         handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=self.outside)
         registry = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), handler))

@@ -170,6 +170,7 @@ class Overlays(Cases, ProjectTest):
             self.assertEqual(self.log_of(task["id"]), f"{event} 100000\n")
 
 
+@pytest.mark.nightly("long-workers")
 class Copies(Cases, ProjectTest):
     is_mounted = False
 
@@ -188,6 +189,7 @@ class Copies(Cases, ProjectTest):
         self.assertEqual(logs, ["run.sh\n", "app\n", "run.sh\n"])
 
 
+@pytest.mark.nightly("long-docker")
 @pytest.mark.docker
 class Containers(Cases, ProjectTest):
     options = ("--image", "python:test")
@@ -278,7 +280,7 @@ class Lifetime(Uploads, OwnNode, ProjectTest):
         self.run_named("last")
         wait_until("the cleanup", 60, lambda: self.cached() == ["last.bin"])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-workers")
     def test_a_dedicated_runner_mounts_in_a_stack_root_without_the_zip(self) -> None:
         if lacking := containers.missing():
             self.skipTest(lacking)

@@ -71,7 +71,7 @@ class Imports(BuildTest):
     def invoke(self, code: str, *payload: str) -> object:
         return json.loads(self.output("code", "invoke", code, *payload))
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-workers")
     def test_every_python_process_imports_as_in_a_virtual_environment(self) -> None:
         self.wheel("gauge")
         with zipfile.ZipFile(next(self.wheels.iterdir()), "a") as wheel:

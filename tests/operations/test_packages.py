@@ -120,6 +120,7 @@ class Zips(PackageTest):
         self.assertIn("there is a/run.sh", body["warnings"][0])
 
 
+@pytest.mark.nightly("long-operations")
 class Packing(PackageTest):
     def test_the_task_finds_the_users_tree(self):
         tool = '#!/bin/sh\ncat "$(dirname "$(readlink -f "$0")")/text"; ls -d results\n'
@@ -289,7 +290,7 @@ class Revisions(PackageTest):
             self.assertIn(words, done.stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class Sizes(PackageTest):
     def large_zip(self, mib):
         with zipfile.ZipFile(self.work / "large.zip", "w") as archive:
@@ -299,6 +300,7 @@ class Sizes(PackageTest):
                     data.write(block)
         return self.work / "large.zip"
 
+    @pytest.mark.slow
     def test_over_the_quota_is_a_definite_refusal(self):
         for mib in [64, 90]:
             package = self.large_zip(mib)
@@ -308,7 +310,7 @@ class Sizes(PackageTest):
             self.assertEqual((status, "64 MiB" in body["msg"]), (413, True), body)
         self.bessemer("code", "info", "job", status=3)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_revisions_of_ended_tasks_make_room(self) -> None:
         def upload(status: int = 0) -> str:
             self.large_zip(60)

@@ -1,5 +1,7 @@
 """The scaling signal and restricted pools, through the API, the CLI and the metrics."""
 
+import pytest
+
 from testkit import ProjectTest
 
 
@@ -35,6 +37,7 @@ class Pools(PoolTest):
             self.assertEqual(demand, {"demand_slots": 0, "running": 0, "startable": 0})
 
 
+@pytest.mark.nightly("long-operations")
 class SeveralGroups(PoolTest):
     config = {"groups": 2, "runner_pools": ["default", "own"]}
 

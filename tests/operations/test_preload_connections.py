@@ -7,6 +7,8 @@ import sys
 import threading
 from typing import Any
 
+import pytest
+
 from testkit import wait_until
 from testkit.databases import Postgres
 from worker_command_support import Worker, WorkerTest
@@ -153,6 +155,7 @@ class ConnectionTest(WorkerTest):
         return str(task["message"])
 
 
+@pytest.mark.nightly("long-celery")
 class Databases(ConnectionTest):
     postgres: Postgres
 
@@ -167,6 +170,7 @@ class Databases(ConnectionTest):
         self.environment["PATH"] = f"{os.path.dirname(sys.executable)}:{self.environment['PATH']}"
         self.cause = CAUSE.format(self.postgres.port)
 
+    @pytest.mark.quick
     def test_each_process_has_its_own_connections_of_sqlalchemy(self) -> None:
         self.serve(ENGINES, "tasks", "--preload", "--max-tasks-per-child=1").ready()
         first, second = (self.result(self.submit("sessions")) for _ in range(2))

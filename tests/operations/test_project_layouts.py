@@ -34,6 +34,7 @@ def tasks(imports: str, result: str) -> str:
     return f"import bessemer, {imports}\n@bessemer.task\ndef hello():\n    return {result}\n"
 
 
+@pytest.mark.nightly("long-operations")
 class Python(PythonLayoutTest):
     def library(self, directory: str, name: str, *dependencies: str) -> None:
         text = project(name, *dependencies) + BUILD_SYSTEM
@@ -93,6 +94,7 @@ class Python(PythonLayoutTest):
         self.write({"backend.py": "raise RuntimeError"})
         self.assertIn("must be built", self.bessemer("deploy", status=2).stderr)
 
+    @pytest.mark.slow
     def test_a_member_gets_its_sibling_and_never_a_namesake(self):
         self.workspace("common")
         self.write({"jobs/tasks.py": tasks("common", "common.TAG")})
@@ -200,6 +202,7 @@ class Python(PythonLayoutTest):
         self.assertTrue(self.has_gauge(2))
 
 
+@pytest.mark.nightly("long-operations")
 class Node(NodeLayoutTest):
     def member(self, name: str, code: str, dependencies: dict[str, str]) -> None:
         package = {"name": name, "version": "1.0.0", "dependencies": dependencies}

@@ -2,10 +2,13 @@
 
 import json
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, Reply
 
 
+@pytest.mark.nightly("long-operations")
 class PushApiTest(ProjectTest):
     config = ALLOW_LOOPBACK
 

@@ -173,6 +173,7 @@ class Delivery(Pushing, ProjectTest):
         self.assertEqual(self.finished(message)["s0"]["status"], "deleted")
         self.assertEqual(len(self.receiver.requests()), 1)
 
+    @pytest.mark.nightly("long-operations")
     def test_a_202_without_a_delete_is_retried_and_then_fails(self):
         self.subscribe(self.acknowledges_later(), retries=1, error_queue="errors")
         (message,) = self.post("forgotten")
@@ -193,6 +194,7 @@ class Delivery(Pushing, ProjectTest):
         attempts = [one.headers["Bessemer-Attempt"] for one in self.receiver.requests("/flaky")]
         self.assertEqual(attempts, ["1", "2", "3", "4"])
 
+    @pytest.mark.nightly("long-operations")
     def test_retry_after_is_honored_in_both_forms(self):
         def until_later(_):
             return Reply(503, {"Retry-After": email.utils.formatdate(time.time() + 2, usegmt=True)})
@@ -208,6 +210,7 @@ class Delivery(Pushing, ProjectTest):
         for path in ("/seconds", "/date"):
             self.assertGreater(self.gaps(path, 2)[0], SLACK, path)
 
+    @pytest.mark.nightly("long-operations")
     def test_concurrency_and_rate_are_limited_per_subscriber(self):
         gate = threading.Event()
         held = self.receiver.script("/held", lambda _: gate.wait(60) and 200)
@@ -258,6 +261,7 @@ class Delivery(Pushing, ProjectTest):
         self.assert_failed(self.finished(*self.post("m"))["s0"], 0, "HOOK was deleted")
         self.assertEqual(len(self.receiver.requests()), 2)
 
+    @pytest.mark.nightly("long-operations")
     def test_iron_urls_reach_this_project_and_another_with_its_token(self):
         token = self.create_project("other")
         other = "/v1/projects/other"
@@ -286,6 +290,7 @@ class Delivery(Pushing, ProjectTest):
             found = self.ok(self.node.call("GET", f"{project}/tasks/{task['id']}"))
             self.assertEqual(found["payload"], "m")
 
+    @pytest.mark.nightly("long-operations")
     def test_an_iron_url_with_a_host_calls_the_webhook_there(self):
         remote = self.tls_receiver(self.trusted)
         path = "/3/projects/far/queues/in/webhook"
@@ -297,6 +302,7 @@ class Delivery(Pushing, ProjectTest):
         self.assertRegex(first.headers["Idempotency-Key"], "^bessemer-auto:")
         self.assertEqual(first.headers["Idempotency-Key"], second.headers["Idempotency-Key"])
 
+    @pytest.mark.nightly("long-operations")
     def test_each_bad_receiver_has_its_documented_outcome(self):
         script, flooded = self.receiver.script, []
         huge = b"HTTP/1.1 %d X\r\nContent-Length: 100000000\r\n\r\n"
@@ -341,6 +347,7 @@ class Delivery(Pushing, ProjectTest):
             counted = self.node.metric(f'bessemer_push_attempts_total{{outcome="{outcome}"}}')
             self.assertGreaterEqual(counted, least, outcome)
 
+    @pytest.mark.nightly("long-operations")
     def test_a_hanging_subscriber_holds_a_bounded_share_and_delays_no_other(self):
         share = self.node.metric("bessemer_push_in_flight_max") // 4
         hanging = {"url": self.receiver.script("/hang", hang), "concurrency": 1000}

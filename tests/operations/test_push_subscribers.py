@@ -1,11 +1,14 @@
 """Options of subscribers, their replacement, and the requests of IronMQ's Ruby client."""
 
 
+import pytest
+
 from test_push_delivery import Pushing
 from testkit import ProjectTest
 from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 
+@pytest.mark.nightly("long-operations")
 class Subscribers(Pushing, ProjectTest):
     config = ALLOW_LOOPBACK
 

@@ -3,6 +3,8 @@
 import json
 from typing import Any
 
+import pytest
+
 from testkit import ProjectTest, free_ports, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver, hang
 
@@ -152,6 +154,7 @@ class ExplainTest(QueueTest):
         self.assertEqual(routes(token=self.scoped("read:q")), outbound)
 
 
+@pytest.mark.nightly("long-operations")
 class Capacity(QueueTest):
     config = {**QueueTest.config, "task_memory_total_bytes": 2000 << 20}
 

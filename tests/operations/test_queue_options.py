@@ -2,10 +2,13 @@
 
 import json
 
+import pytest
+
 from test_metrics import scrape
 from testkit import ProjectTest
 
 
+@pytest.mark.nightly("long-operations")
 class QueueOptionsTest(ProjectTest):
     def queue(self, *arguments, **options):
         return json.loads(self.output("queue", *arguments, "--json", **options))

@@ -23,7 +23,7 @@ class QuotaTest(ClusterTest):
         self.assertEqual(result.returncode, 0, result.stderr)
         return result.stdout
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_rate_limit_holds_on_every_node_and_api_until_it_is_removed(self):
         self.assertRegex(self.quota(), r"posts_per_s +- +unlimited")
         self.assertRegex(self.quota("--posts-per-s-max", "1"), r"posts_per_s +- +1\n")

@@ -2,10 +2,13 @@
 
 import json
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 from testkit.receiver import ALLOW_LOOPBACK, Receiver
 
 
+@pytest.mark.nightly("long-operations")
 class RedriveTest(ProjectTest):
     config = ALLOW_LOOPBACK
 
@@ -34,6 +37,7 @@ class RedriveTest(ProjectTest):
         self.assertEqual(result.returncode, status, result)
         return result
 
+    @pytest.mark.quick
     def test_all_return_to_their_sources_in_order(self):
         ids = self.dead_letters("a", 250)
         self.dead_letters("b", 1)
@@ -121,6 +125,7 @@ class RedriveTest(ProjectTest):
         expected = ["start_move per_second=1", f"cancel_move id={task}", "start_move"]
         self.assertEqual(self.audited(), expected)
 
+    @pytest.mark.quick
     def test_bad_and_forbidden_moves_change_nothing(self):
         [letter] = self.dead_letters("a", 1)
         for options in (

@@ -111,7 +111,7 @@ class References(ProjectTest):
         parts = self.api("GET", "references/a/parts")["parts"]
         self.assertEqual(parts, [{"part": "x", "value": "2"}, {"part": "y", "value": "1"}])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_large_responses_are_cut(self):
         value = "v" * 2**20
         self.api("PUT", "references/a", {"value": value})
@@ -181,7 +181,7 @@ class References(ProjectTest):
             self.assertEqual(refused.status, 400, (request, refused))
         self.assertEqual(self.read("a")[0]["version"], 0)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_the_sdks_agree_with_their_eager_modes(self):
         self.put_code("job", ECHO)
         done = self.execute(sys.executable, "-Bc", PYTHON, env={"PYTHONPATH": f"{SDK}/python/src"})

@@ -358,6 +358,7 @@ class Format2Test(SampleTest):
 class Format3Test(SampleTest):
     version = 3
 
+    @pytest.mark.slow
     def test_the_data_is_intact(self):
         self.check_data()
 
@@ -373,6 +374,7 @@ class Format3Test(SampleTest):
 class Format4Test(SampleTest):
     version = 4
 
+    @pytest.mark.slow
     def test_the_data_is_intact(self):
         self.check_data()
 
@@ -409,11 +411,11 @@ class Format6Test(SampleTest):
     def test_the_data_is_intact(self) -> None:
         self.check_data()
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_the_backup_is_intact(self) -> None:
         self.check_backup("data.backup")
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_the_encrypted_backup_is_intact(self) -> None:
         self.check_encrypted_backup()
 

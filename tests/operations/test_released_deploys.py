@@ -3,11 +3,14 @@
 `released_binary.py` has the cases that need the released program.
 """
 
+import pytest
+
 from released_deploys import Installation, RollingDeployTest
 from released_support import CURRENT, RELEASE
 from testkit import binary
 
 
+@pytest.mark.slow
 class RollingDeploy(RollingDeployTest):
     def workers(self) -> list[Installation]:
         return [Installation(binary(), sdk) for sdk in (RELEASE, CURRENT)]

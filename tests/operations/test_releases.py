@@ -59,6 +59,7 @@ class Base(WorkerTest):
         return {f"{kind} {name}" for kind, names in found.items() for name in names}
 
 
+@pytest.mark.nightly("long-workers")
 class Workers(Base):
     def release(self, name, manifest, *arguments):
         (self.work / "tasks.py").write_text(TASKS.format(name))
@@ -154,6 +155,7 @@ class Deploys(Base):
         self.assertNotIn("concurrency_max", self.code("job"))
 
 
+@pytest.mark.nightly("long-workers")
 class Names(Base):
     def service(self, project, module, source, *arguments):
         (self.work / "pyproject.toml").write_text(
@@ -209,6 +211,7 @@ await new Schedule("daily").set(report.prepare(), {{ cron: "0 {} * * *" }});
 """
 
 
+@pytest.mark.nightly("long-workers")
 class SchedulesAtImport(Base):
     def release(self, name, hour, *arguments):
         (self.work / self.file).write_text(self.source.format(name, hour))
@@ -239,7 +242,6 @@ class SchedulesAtImport(Base):
         self.execute(sys.executable, "-c", "import web")
         self.assertEqual(self.hour(), 2)
 
-    @pytest.mark.slow
     def test_an_earlier_node_release_undoes_nothing_until_it_is_alone(self):
         self.use_node()
         self.file, self.source = "tasks.mjs", NODE_SCHEDULE

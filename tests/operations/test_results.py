@@ -43,6 +43,7 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual(reply.status, 200)
         self.assertEqual(reply.headers["Content-Type"], "text/plain; charset=utf-8")
 
+    @pytest.mark.nightly("long-operations")
     def test_the_command_line(self) -> None:
         self.deploy("echo", ECHO)
         self.assertEqual(self.output("code", "invoke", "echo", "-", stdin=b"a\nb"), "a\nb")
@@ -60,6 +61,7 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual(self.output(*local, ECHO), "local")
         self.assertIn("is a link", self.run_cli(*local, 'mkdir "$RESULT_FILE"').stderr)
 
+    @pytest.mark.nightly("long-operations")
     def test_a_variable_of_the_code_wins(self) -> None:
         self.deploy("own", 'echo "$RESULT_FILE" | tee "$RESULT_FILE"', env={"RESULT_FILE": "out"})
         reply = self.invoke("own")
@@ -74,6 +76,7 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual((len(self.tasks()), self.tasks()[0]["id"]), (3, reply.task))
         self.assertEqual(self.output("task", "result", reply.task), "a")
 
+    @pytest.mark.nightly("long-operations")
     def test_a_202_leads_only_its_caller_to_the_result(self) -> None:
         self.deploy("echo", ECHO)
         self.deploy("other", ECHO)
@@ -128,6 +131,7 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual(self.post("/codes/none/invoke").status, 404)
         self.assertEqual(len(self.tasks()), 1)
 
+    @pytest.mark.nightly("long-operations")
     def test_waits_are_bounded_by_the_quota(self) -> None:
         self.set_quota("--waiters-max", "1")
         self.deploy("echo", ECHO)
@@ -140,6 +144,7 @@ class Results(RunnerCases, ProjectTest):
         self.assertEqual((refused.status, refused.json()["code"]), (429, "TooManyWaiters"))
         self.assertEqual((waiting.result().body, len(self.tasks())), (b"a", 1))
 
+    @pytest.mark.nightly("long-operations")
     def test_an_unchanged_destination_is_not_checked_again(self) -> None:
         def put(token: str, **settings: dict) -> int:
             body = json.dumps({"command": "true", **settings}).encode()
@@ -222,6 +227,8 @@ class Failover(ClusterTest):
         for name, destination in [("b", {"queue": "out"}), ("a", {"code": "b"})]:
             command = f'sleep 0.1; echo "$(cat) {name}" > "$RESULT_FILE"'
             settings = {"command": command, "on_success": destination, "concurrency_max": 2}
+            # With the default grace, the tasks of the killed leader would wait for a minute.
+            settings["disconnect_grace_ms"] = 0
             self.ok(node.call("PUT", f"{v1}/codes/{name}", settings))
         tasks = [{"code": "a", "payload": str(number)} for number in range(count)]
         self.ok(node.call("POST", f"{v1}/tasks", {"tasks": tasks}))

@@ -1,5 +1,7 @@
 """Where a returned message goes: behind the others for SQS, or with `rotate_returned`."""
 
+import pytest
+
 from beanstalkd_support import BeanstalkdTest
 from sqs_queue_support import SqsQueueTest
 
@@ -22,6 +24,7 @@ class Sqs(SqsQueueTest):
             self.assertEqual(received, GROUPS * 2)
 
 
+@pytest.mark.nightly("long-operations")
 class Beanstalkd(BeanstalkdTest):
     def test_other_consumers_opt_in(self) -> None:
         connection = self.connect()

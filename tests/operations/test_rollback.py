@@ -170,7 +170,7 @@ class Rollback(ProjectTest):
         self.assertIn("leave secret KEY", self.output("app", "rollback"))
         self.assertEqual(self.deploy("true", good)["changes"], [])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_move_waiting_works_when_tasks_keep_every_revision(self) -> None:
         def fill(revisions: int) -> None:
             self.submit()

@@ -3,6 +3,8 @@
 import base64
 import json
 
+import pytest
+
 from testkit import ProjectTest
 from testkit.http import Reply, fetch
 
@@ -26,6 +28,7 @@ PATHS = ("/plain", "/items/1", "/url")
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
 
 
+@pytest.mark.nightly("long-operations")
 class RouteFormats(ProjectTest):
     def hit(self, path: str, body: bytes = b"", headers: dict[str, str] | None = None) -> Reply:
         return fetch(self.node.url, "POST", f"/r/{self.project}{path}", body, headers, self.token)

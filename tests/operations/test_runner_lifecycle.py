@@ -69,6 +69,7 @@ class LifecycleCase(ClusterTest):
 
 @pytest.mark.slow
 class StopTest(LifecycleCase):
+    @pytest.mark.nightly("long-workers")
     def test_planned_stops_do_not_fail_a_task(self):
         self.start()
         [task] = self.submit("a")
@@ -107,6 +108,7 @@ class StopTest(LifecycleCase):
         self.assertFalse(self.call("GET", f"/tasks/{second}").get("attempts"))
         self.assertEqual(self.started(), ["a.1"])
 
+    @pytest.mark.nightly("long-workers")
     def test_a_task_that_outlasts_the_drain_saves_its_work_and_runs_elsewhere(self):
         self.start()
         saved = self.directory / "saved"
@@ -147,6 +149,7 @@ class StopTest(LifecycleCase):
         self.wait_task(task, "complete")
         self.assertEqual(self.started(), ["a.1"])
 
+    @pytest.mark.nightly("long-workers")
     def test_a_runner_that_keeps_its_tasks_does_not_wait_for_them(self):
         self.start()
         [task] = self.submit("a")
@@ -160,7 +163,7 @@ class StopTest(LifecycleCase):
         self.assertEqual(self.started(), ["a.1"])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-workers")
 class AutoscalerTest(LifecycleCase):
     def scale(self):
         """One round of the autoscaler. Returns the demand and the number of runner processes."""

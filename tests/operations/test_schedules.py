@@ -4,6 +4,8 @@ import datetime
 import json
 import time
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 
 # 2041-06-03T00:00:00Z, a Monday.
@@ -15,6 +17,7 @@ def iso(ms):
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
+@pytest.mark.nightly("long-operations")
 class ScheduleTest(ProjectTest):
     def setUp(self):
         super().setUp()
@@ -36,6 +39,7 @@ class ScheduleTest(ProjectTest):
         runs = self.ok(self.call("GET", f"{self.v1}/schedules/{schedule}/preview?count=3"))["runs"]
         return [(run["at_ms"] - START_MS) // 60_000 for run in runs]
 
+    @pytest.mark.quick
     def test_spellings_with_one_meaning_run_at_that_meaning_on_both_apis(self):
         for cron, expected in [
             ("10/20 * * * *", [10, 30, 50]),
@@ -77,6 +81,7 @@ class ScheduleTest(ProjectTest):
             for schedule in [iron, by_cli]:
                 self.assertEqual(self.info(schedule)["next_at_ms"], START_MS, text)
 
+    @pytest.mark.quick
     def test_an_update_keeps_what_is_not_given(self):
         options = "--time-zone Asia/Kolkata --overlap skip --times 9 --label l --priority high"
         created = ["schedule", "create", "report", "old", "--cron", "0 6 * * *", *options.split()]
@@ -124,6 +129,7 @@ class ScheduleTest(ProjectTest):
         self.output("schedule", "update", schedule, "--every-secs", "60.0")
         self.assertGreaterEqual(self.info(schedule)["next_at_ms"], start)
 
+    @pytest.mark.quick
     def test_a_paused_schedule_runs_only_by_hand_until_it_is_resumed(self):
         schedule = self.ok(self.create(start_at_ms=START_MS))["ids"][0]
         self.assertEqual(self.output("schedule", "pause", schedule), "paused\n")
@@ -136,6 +142,7 @@ class ScheduleTest(ProjectTest):
         wait_until("the held run", 30, lambda: self.info(schedule)["runs"] == 1)
         self.assertEqual(self.info(schedule)["state"], "ended")
 
+    @pytest.mark.quick
     def test_run_now_respects_the_overlap_rule_and_the_role(self):
         self.ok(self.call("POST", f"{self.v1}/codes/report/pause", {}))
         schedule = self.ok(self.create(cron="@yearly", overlap="skip"))["ids"][0]

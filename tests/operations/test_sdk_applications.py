@@ -1,5 +1,7 @@
 """What deployed applications do with failures and common mistakes, in both SDKs."""
 
+import pytest
+
 from package_build_support import BuildTest
 from testkit.wait import wait_until
 
@@ -25,6 +27,7 @@ SOURCES = {"py_tasks.py": PYTHON, "js_tasks.mjs": NODE}
 SCHEDULE = '[schedules.s]\ncode = "report"\nevery = "1h"\n'
 
 
+@pytest.mark.nightly("long-sdks")
 class Applications(BuildTest):
     def setUp(self):
         super().setUp()
@@ -34,6 +37,7 @@ class Applications(BuildTest):
         self.write({"bessemer.app.toml": f'name = "app"\npackage.modules = ["{module}"]\n{more}'})
         return self.bessemer("deploy", status=status).stderr
 
+    @pytest.mark.quick
     def test_each_message_of_a_batch_has_its_own_retry_hint(self):
         for module in SOURCES:
             self.deploy(module)
@@ -73,6 +77,7 @@ class Applications(BuildTest):
         self.assertIn("py_tasks.py:11: pytest is not in the package", warning)
         self.assertEqual(self.deploy("py_tasks", 'package.dependencies = "none"'), "")
 
+    @pytest.mark.quick
     def test_a_schedule_must_fit_its_function(self):
         for module in SOURCES:
             self.assertIn("toml:3: cannot call report: too few", self.deploy(module, SCHEDULE, 2))

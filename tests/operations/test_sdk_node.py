@@ -31,7 +31,7 @@ class WithoutCluster(unittest.TestCase):
     def test_streams(self):
         execute("node", SDK / "test/streams.test.mjs")
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-sdks")
     def test_memory_is_bounded_on_resuming(self):
         execute("node", "--expose-gc", SDK / "test/large-steps.test.mjs")
 
@@ -59,6 +59,7 @@ class WithoutCluster(unittest.TestCase):
         self.assertEqual(package["version"], workspace["package"]["version"])
 
 
+@pytest.mark.slow
 class Deployed(ProjectTest):
     @classmethod
     def launch(cls, owner):
@@ -100,7 +101,7 @@ class Steps(WorkerTest):
         self.bessemer("task", "signal", task, "id", json.dumps({"id": id}))
         self.assertEqual(self.result(task), [[str(id + 1)] * 3, others])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-sdks")
     def test_deployed(self) -> None:
         self.prepare()
         (self.work / "node_modules/bessemer").unlink()
@@ -110,7 +111,7 @@ class Steps(WorkerTest):
         self.execute("node", "cluster.mjs")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Pipeline(WorkerTest):
     """Streams, batches and large steps, in each kind of process."""
 
@@ -137,6 +138,7 @@ class Pipeline(WorkerTest):
         self.execute("node", "cluster.mjs")
 
 
+@pytest.mark.nightly("long-sdks")
 class LongJobs(WorkerTest):
     """Superseding, hooks, costs, aliases, edits and erasure, in each kind of process."""
 
@@ -152,16 +154,15 @@ class LongJobs(WorkerTest):
         self.assertIn("1000000/s", self.output("limit", "show", "tokens", "--json"))
         self.execute("node", "cluster.mjs")
 
+    @pytest.mark.quick
     def test_in_a_worker(self) -> None:
         self.start().ready()
         self.check()
 
-    @pytest.mark.slow
     def test_served(self) -> None:
         self.start("--", "node", "serve.mjs").ready()
         self.check()
 
-    @pytest.mark.slow
     def test_deployed(self) -> None:
         (self.work / "node_modules/bessemer").unlink()
         (self.work / "package.json").write_text("{}")
@@ -169,7 +170,6 @@ class LongJobs(WorkerTest):
         self.bessemer("deploy")
         self.check()
 
-    @pytest.mark.slow
     def test_a_start_warns_of_jobs_that_a_schema_refuses(self) -> None:
         shutil.copy(SDK / "test/schemas.mjs", self.work)
         source = """
@@ -184,7 +184,6 @@ class LongJobs(WorkerTest):
         (self.work / "hooks.mjs").write_text(source.replace("SETTINGS", "{ args: [upload] }"))
         self.start().prints("not fit")
 
-    @pytest.mark.slow
     def test_a_test_starts_its_own_worker(self) -> None:
         (self.work / "bessemer.app.toml").unlink()
         execute("node", "own-worker.mjs", cwd=self.work, env={"BESSEMER_BINARY": str(binary())})

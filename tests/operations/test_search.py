@@ -4,6 +4,8 @@ import json
 import urllib.parse
 from typing import Any
 
+import pytest
+
 from beanstalkd_support import BeanstalkdTest
 
 HOUR_MS = 3_600_000
@@ -13,6 +15,7 @@ def uuid(message: str) -> str:
     return f"0{message[:7]}-0000-4000-8000-{message[7:]}"
 
 
+@pytest.mark.nightly("long-operations")
 class SearchTest(BeanstalkdTest):
     def api(self, method: str, path: str, body: Any = None) -> Any:
         return self.ok(self.call(method, f"{self.v1}/queues/{path}", body))
@@ -41,6 +44,7 @@ class SearchTest(BeanstalkdTest):
             query["previous"] = page["next"]
         raise AssertionError("the search does not end")
 
+    @pytest.mark.quick
     def test_every_state_at_every_page_size(self) -> None:
         self.api("PUT", "q", {"rotate_returned": True})
         self.post({"body": "b2"}, {"body": "b1"}, {"body": "head", "ordering_key": "k"})
@@ -77,6 +81,7 @@ class SearchTest(BeanstalkdTest):
         listed = self.output("queue", "messages", "q", "--ordering-key", "k")
         self.assertRegex(listed, r"reserved +20\S+Z +k +1 .* head\n\d+ +blocked +- +k ")
 
+    @pytest.mark.quick
     def test_text_in_each_field_stays_text(self) -> None:
         self.post(
             {"body": "x" * 5000 + "\x1b[2JOrder-4711"},
@@ -149,6 +154,7 @@ class SearchTest(BeanstalkdTest):
         self.output("queue", "redrive", "q", "--id", str(int(message) - 10**18))
         self.assertEqual(self.bodies("b"), ["b"])
 
+    @pytest.mark.quick
     def test_a_reader_cannot_search_for_a_hidden_signature(self) -> None:
         headers = {"http.headers": {"value": '{"x-signature":"abc123","x-event":"push"}'}}
         self.post({"body": "hook", "attributes": headers})

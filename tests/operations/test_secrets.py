@@ -117,6 +117,7 @@ class SecretTest(ClusterTest):
         self.assertIn("bessemer secret set", warning)
         self.assertNotIn(VALUE, warning)
 
+    @pytest.mark.nightly("long-operations")
     def test_an_old_configuration_gets_a_key_and_rotates_it(self):
         self.start(None)
         (node,) = self.nodes
@@ -177,7 +178,7 @@ class SecretTest(ClusterTest):
         self.output("secret", "set", "OTHER", stdin=b"value", node=wrong)
         self.assert_task_gets(VALUE)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_rotation_needs_the_new_key_first_and_on_every_node(self):
         self.start(OLD_KEY, OLD_KEY, OLD_KEY)
         self.output("secret", "set", "DB", stdin=VALUE.encode())

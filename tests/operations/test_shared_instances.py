@@ -22,7 +22,7 @@ class SharedTest(HandlerTest):
         return [len(self.ended(task)["attempts"]) for task in tasks]
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-workers")
 class OneSlot(SharedTest):
     config = {"runner_slots": 1, "handler_tasks_max": 6}
 
@@ -44,7 +44,7 @@ class OneSlot(SharedTest):
         wait_until("it ends", 60, lambda: "instance ended" in self.output("task", "logs", stuck))
         self.assertEqual(self.ended(stuck)["state"], "cancelled")
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_a_stuck_task_is_killed_although_its_neighbor_still_runs(self):
         self.upload(*SHARED)
         neighbor, stuck = self.hold(), self.submit("os.system('sleep 1000')", timeout_ms=1000)
@@ -62,6 +62,7 @@ class OneSlot(SharedTest):
         self.assertEqual(self.result(long), instances[0])
         wait_until("the first instance is gone", 60, lambda: len(self.processes()) == 1)
 
+    @pytest.mark.slow
     def test_long_logs_are_separate_and_bounded(self):
         self.upload(*SHARED)
         quiet = self.hold()
@@ -106,7 +107,7 @@ class Outages(SharedTest):
         self.assertEqual((self.result(third), self.log_of(third)), (instance, "started\nlate\n"))
         self.assertEqual(self.attempts(first, second, third), [1] * 3)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_all_tasks_end_with_the_lease(self):
         self.upload(*SHARED, "--disconnect-grace-secs", "0")
         tasks = [self.hold(), self.hold()]

@@ -82,6 +82,7 @@ class SharedLimits(LimitTest):
         self.assertEqual(self.get("limits/stripe/key-settings")["keys"], [])
 
 
+@pytest.mark.nightly("long-operations")
 class Costs(LimitTest):
     def test_a_cost_uses_up_the_highest_of_two_limits(self) -> None:
         limits = '[limits.requests]\nrate = "100/s"\n[limits.tokens]\nrate = "2000000/m"\n'
@@ -109,6 +110,7 @@ class Costs(LimitTest):
         self.do("code limits charge --limit mine,also-mine", token=token)
 
 
+@pytest.mark.nightly("long-operations")
 class Turns(LimitTest):
     config = {"runner_slots": 4}
 
@@ -132,6 +134,7 @@ class Turns(LimitTest):
         self.assertEqual([task["code"] for task in tasks[:6]].count("reader"), 3)
 
 
+@pytest.mark.nightly("long-operations")
 class History(LimitTest):
     def test_deleting_needs_erase_is_audited_without_values_and_keeps_once(self) -> None:
         self.put_code("copy", 'cat "$PAYLOAD_FILE"')
@@ -200,7 +203,7 @@ class History(LimitTest):
         )
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class WithSdk(WorkerTest):
     def declare(self, *limits: str) -> None:
         lines = (

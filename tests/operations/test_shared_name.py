@@ -14,7 +14,7 @@ NODE = "new (require('bessemer').Queue)('out').post('from node')"
 
 
 @pytest.mark.root
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class SharedName(AddressTest):
     def publish(self) -> None:
         """The first address has no node."""

@@ -32,6 +32,7 @@ class Placement(SharedTest):
         self.release()
         wait_until("all are acked", 60, lambda: self.usage()["messages"] == 0)
 
+    @pytest.mark.nightly("long-workers")
     def test_a_slot_drains_for_a_higher_priority(self):
         self.upload(*SHARED)
         self.upload(name="urgent")

@@ -38,7 +38,7 @@ class Drain(testkit.ClusterTest):
         self.ok(node.call("POST", "/v1/projects/p/queues/q/messages", post))
         return node
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_by_default_a_node_serves_for_a_while_and_then_exits(self):
         node = self.start_draining()
         self.assertEqual(node.process.wait(60), 0)

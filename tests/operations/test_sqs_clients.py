@@ -13,6 +13,7 @@ from testkit import ClusterTest, dev_cluster, own_environment
 TEXT = 'héllo <a href="x">&amp;</a>\r\n\t😀'
 
 
+@pytest.mark.nightly("long-operations")
 class AwsCliTest(ClusterTest):
     def aws(self, *arguments, status=0, **variables):
         # For SQS, version 1 of the CLI ignores AWS_ENDPOINT_URL and would contact AWS.
@@ -28,7 +29,6 @@ class AwsCliTest(ClusterTest):
         self.assertEqual(done.returncode, status, done.stderr)
         return json.loads(done.stdout or "{}") if status == 0 else done.stderr
 
-    @pytest.mark.slow
     def test_the_key_of_a_development_cluster_works_over_tls_and_after_a_restart(self):
         directory = self.enterContext(tempfile.TemporaryDirectory())
         dev = dev_cluster(directory, nodes=1, tls=True)

@@ -181,7 +181,7 @@ class ThreeNodes(SigningIn):
             with self.provider.faults(responses={"/oauth2/token": response}):
                 self.refused(self.attempt(), "unavailable", 502)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_without_a_quorum_a_sign_in_gets_only_stale_reads(self) -> None:
         cookie, (node, *others) = cookie_of(self.attempt("olga")), self.nodes
         self.assertEqual(self.statuses(cookie), {200})
@@ -196,6 +196,7 @@ class ThreeNodes(SigningIn):
         self.assertIn("Max-Age=0", out.headers["Set-Cookie"])
 
 
+@pytest.mark.nightly("long-operations")
 class OneNode(SigningIn, ClusterTest):
     def setUp(self) -> None:
         (self.node,) = self.create_nodes(1)
@@ -227,7 +228,6 @@ class OneNode(SigningIn, ClusterTest):
         self.assertEqual(self.statuses(ann), {401})
         self.refused(send(self.node, "POST", "sso"), "not configured", 400)
 
-    @pytest.mark.slow
     def test_tls_discovery_and_expiry(self) -> None:
         self.enterContext(self.provider.serving(tls=certificate(self.directory)))
         self.configure()
@@ -250,7 +250,6 @@ class OneNode(SigningIn, ClusterTest):
             self.refused(self.attempt(), "unavailable", 502)
         self.assertIn("not an https:// URL", self.node.log())
 
-    @pytest.mark.slow
     def test_verified_emails_and_subjects_give_roles(self) -> None:
         self.enterContext(self.provider.serving())
         self.configure()
@@ -285,6 +284,7 @@ class OneNode(SigningIn, ClusterTest):
         self.run_node(oidc_issuer=self.provider.url + "/other")
         self.assertEqual(self.statuses(uma), {401})
 
+    @pytest.mark.quick
     def test_an_extra_audience_needs_our_client_in_aud_and_azp(self) -> None:
         self.enterContext(self.provider.serving())
         self.configure()
@@ -297,7 +297,6 @@ class OneNode(SigningIn, ClusterTest):
             with self.subTest(str(change)), self.provider.faults(claims=valid | change):
                 self.refused(self.attempt("olga"), "wrong audience")
 
-    @pytest.mark.slow
     def test_the_errors_of_entra_are_named(self) -> None:
         self.enterContext(self.provider.serving())
         self.configure()
@@ -318,6 +317,7 @@ class OneNode(SigningIn, ClusterTest):
             with self.subTest(str(faults)), self.provider.faults(**faults):
                 self.refused(self.attempt("nia"), why)
 
+    @pytest.mark.quick
     def test_a_profile_claim_is_never_a_group(self) -> None:
         self.enterContext(self.provider.serving())
         self.configure()

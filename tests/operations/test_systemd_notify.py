@@ -3,11 +3,14 @@
 import signal
 import socket
 
+import pytest
+
 import testkit
 
 RUNNER_TOKEN = "the-token-of-a-runner"
 
 
+@pytest.mark.nightly("long-operations")
 class Notify(testkit.ClusterTest):
     def listen(self):
         """Opens the socket as systemd does, and returns the variable that names it."""
@@ -38,6 +41,7 @@ class Notify(testkit.ClusterTest):
         self.addCleanup(process.kill)
         return process
 
+    @pytest.mark.quick
     def test_a_node_is_ready_without_a_quorum_and_reports_reloads_and_its_stop(self):
         node = self.create_nodes(3, drain_delay_ms=600_000)[0]
         node.environment = self.listen()

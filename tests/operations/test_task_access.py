@@ -136,6 +136,7 @@ class Containers(OwnNode, ProjectTest):
             self.finish(task)
             self.assertEqual(self.iron_task(task)["percent"], 42)
 
+    @pytest.mark.nightly("long-docker")
     def test_tls_works_with_a_name_from_the_hosts_file(self) -> None:
         self.configure(**self.settings)
         self.issue_certificate("DNS:node.test")
@@ -147,6 +148,7 @@ class Containers(OwnNode, ProjectTest):
         log = self.run_task(f"{PROGRESS} && echo $BESSEMER_URL")
         self.assertRegex(log, r"\Ahttps://node\.test:\d+\n\Z")
 
+    @pytest.mark.nightly("long-docker")
     def test_tls_works_on_a_remote_runner(self) -> None:
         self.configure(runner_slots=0)
         self.issue_certificate("IP:127.0.0.1")

@@ -29,6 +29,7 @@ def leak(event, context):
 """
 
 
+@pytest.mark.nightly("long-workers")
 class OnDedicatedRunner(ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
@@ -149,7 +150,6 @@ class OnDedicatedRunner(ProjectTest):
         self.assertNotIn("result_bytes", found)
         self.assertEqual(self.call("GET", f"{self.v1}/tasks/{found['id']}/result").status, 404)
 
-    @pytest.mark.slow
     def test_a_node_exception_has_its_stack(self) -> None:
         if not shutil.which("node"):
             self.skipTest("node is not installed")
@@ -160,6 +160,7 @@ class OnDedicatedRunner(ProjectTest):
         self.assertIn("app.js:1", error["traceback"])
 
 
+@pytest.mark.nightly("long-operations")
 class ExplicitRequestLimit(ProjectTest):
     config = {"request_bytes_max": 256 << 10, "runner_slots": 0}
 

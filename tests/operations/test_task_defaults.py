@@ -13,6 +13,7 @@ def handler(mib, context):
 """
 
 
+@pytest.mark.nightly("long-operations")
 class Defaults(ProjectTest):
     config = {"task_memory_total_bytes": 2000 << 20}
 
@@ -79,7 +80,6 @@ class Defaults(ProjectTest):
         self.do(f"task cancel {task}")
         self.do(f"task retry {task}", token=lacking)
 
-    @pytest.mark.slow
     def test_declared_memory_is_the_limit_of_a_process(self) -> None:
         command = "dd if=/dev/zero of=/dev/null bs=1100M count=1"
         for mib, state in [(64, "error"), (1200, "complete")]:
@@ -115,6 +115,7 @@ class Defaults(ProjectTest):
         self.do(f"task cancel {first}")
 
 
+@pytest.mark.nightly("long-operations")
 class ConfiguredLimit(ProjectTest):
     config = {"task_memory_bytes_max": 1 << 30}
 

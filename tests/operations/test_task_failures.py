@@ -4,12 +4,15 @@ import json
 import os
 import pty
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 
 # The payload is an exit status and a message.
 WORKER = 'read -r status text < "$PAYLOAD_FILE"; echo working; echo "$text" >&2; exit "$status"'
 
 
+@pytest.mark.nightly("long-operations")
 class Failures(ProjectTest):
     def call(self, method: str, path: str, body: object = None) -> dict:
         return self.ok(self.node.call(method, f"/v1/projects/{self.project}{path}", body))

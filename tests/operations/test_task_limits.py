@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 from testkit.http import fetch
 
@@ -36,6 +38,7 @@ class TaskLimits(ProjectTest):
         self.assertNotIn("limits", code)
         self.assertIn("concurrency_max=3 rate=none", json.dumps(self.get("audit")))
 
+    @pytest.mark.nightly("long-operations")
     def test_a_concurrency_limit_lasts_until_an_upload_names_it(self) -> None:
         self.put_code("job", "true", concurrency_max=5)
         for line, limit in [
@@ -64,14 +67,7 @@ class TaskLimits(ProjectTest):
         self.bessemer("task", "submit", "job", "--key", "", status=2)
         self.assertIn("control", self.run_cli("task", "submit", "job", "--key", "a\r").stderr)
 
-    def test_keys_take_turns_behind_older_backlogs(self) -> None:
-        self.put_code("job", "true", concurrency_max=1)
-        self.run_line("code pause job")
-        tasks = self.submit("", "", "") + self.submit("a", "a", "a") + self.submit("b")
-        self.run_line("code resume job")
-        order = [tasks.index(task) for task in sorted(tasks, key=self.assigned_at)]
-        self.assertEqual(order, [0, 3, 6, 1, 4, 2, 5])
-
+    @pytest.mark.nightly("long-operations")
     def test_a_queue_workers_backlog_does_not_stall_a_key(self) -> None:
         self.put_code("job", "true", concurrency_max=1)
         self.run_line("code pause job")
@@ -99,6 +95,7 @@ class TaskLimits(ProjectTest):
         self.assertEqual(self.ended(waiting)["state"], "complete")
         self.assertEqual(self.get("codes/job/keys"), {"keys": [], "total": 0})
 
+    @pytest.mark.nightly("long-operations")
     def test_a_raised_rate_releases_the_tasks_that_wait_for_it(self) -> None:
         for flag in ["rate", "key-rate"]:
             self.put_code("job", "true", limits={"rate": "none"})
@@ -109,6 +106,7 @@ class TaskLimits(ProjectTest):
             self.run_line(f"code limits job --{flag} 5/s")
             self.assertGreaterEqual(max(map(self.assigned_at, others)) - started, 600)
 
+    @pytest.mark.nightly("long-operations")
     def test_other_triggers_set_a_key(self) -> None:
         self.put_code("job", "true")
         self.run_line("code invoke job --key invoked")

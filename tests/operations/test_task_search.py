@@ -43,6 +43,7 @@ class TaskTest(ProjectTest):
         return [one for one in self.call("GET", "/audit")["records"] if one["action"] == action]
 
 
+@pytest.mark.nightly("long-operations")
 class Search(TaskTest):
     def test_an_empty_result_names_a_missing_code_package(self) -> None:
         self.call("PUT", "/codes/job", {"command": "true"})
@@ -51,6 +52,7 @@ class Search(TaskTest):
             self.assertIn('function "jbo" does not exist', note)
             self.assertNotIn("not exist", self.bessemer("task", *verb, "--code", "job").stderr)
 
+    @pytest.mark.quick
     def test_text_is_literal_and_stays_text(self) -> None:
         ids = self.submit(payload="x" + "é" * 500 + "\x1b[2J Order.4711")
         for field in "label", "key", "unique":
@@ -69,6 +71,7 @@ class Search(TaskTest):
         for wrong in "", "x" * 257:
             self.bessemer("task", "list", "--search", wrong, status=2)
 
+    @pytest.mark.quick
     def test_a_request_reads_bounded_bytes_and_only_what_the_token_may(self) -> None:
         mine = self.submit("mine", payload="4711")
         for _ in range(22):
@@ -114,7 +117,7 @@ class Search(TaskTest):
         found = self.listed("--ended-since", "1h")
         self.assertEqual((len(found), found[-1]), (100, failed))
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_a_failure_behind_more_ended_tasks_than_the_index_is_read_for(self) -> None:
         (failed,) = self.submit(payload="exit 47", pool="default")
         self.reaches(failed, "error")
@@ -128,6 +131,7 @@ class Search(TaskTest):
 
 
 class Bulk(TaskTest):
+    @pytest.mark.nightly("long-operations")
     def test_cancel_spares_running_tasks_unless_they_are_named(self) -> None:
         (running,) = self.submit(payload="sleep 120", pool="default", label="bad")
         self.reaches(running, "running")
@@ -174,6 +178,7 @@ class Bulk(TaskTest):
         self.assertEqual(self.listed("--state", "cancelled"), [])
         self.assertEqual([one["result"] for one in self.audited("cancel_tasks")], ["Forbidden"])
 
+    @pytest.mark.nightly("long-operations")
     def test_an_error_midway_reports_what_was_changed(self) -> None:
         ids = self.submit(count=2) + self.submit(pool="private")
         self.call("POST", "/task-cancellations", {"tasks": ids})

@@ -6,7 +6,7 @@ import pytest
 from testkit import ProjectTest, wait_until
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class TaskStorageTest(ProjectTest):
     def run_task(self, code: str) -> str:
         task = self.ok(self.call("POST", f"{self.v1}/tasks", {"tasks": [{"code": code}]}))["ids"][0]

@@ -2,9 +2,12 @@
 
 import json
 
+import pytest
+
 from testkit import ProjectTest, wait_until
 
 
+@pytest.mark.nightly("long-operations")
 class TaskTest(ProjectTest):
     config = {"runner_stacks": ["awk-5=awk -f"]}
 
@@ -39,6 +42,7 @@ class TaskTest(ProjectTest):
         self.assertEqual(endless.returncode, 2)
         self.assertIn("1 MiB", endless.stderr)
 
+    @pytest.mark.quick
     def test_wait_names_the_retry_and_can_wait_for_the_last_one(self):
         count = 'f=$(cat "$PAYLOAD_FILE"); echo >> "$f"; tries=$(wc -l < "$f")'
         self.put_code("flaky", f'echo try; {count}; [ "$tries" -ge 3 ] || exit 9', retries=2)
@@ -89,6 +93,7 @@ class TaskTest(ProjectTest):
         for path in [f"{self.v2}/codes", f"{self.v2}/schedules", f"{self.v3}/queues"]:
             self.ok(self.call("GET", f"{path}?per_page=500"))
 
+    @pytest.mark.quick
     def test_a_403_says_what_is_missing(self):
         self.output("queue", "create", "q")
         member = self.ok(self.call("POST", f"{self.v1}/tokens", {"role": "member"}))["token"]

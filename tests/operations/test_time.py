@@ -11,6 +11,7 @@ DAY_S = 86_400
 QUEUE = "/v1/projects/p/queues/q"
 
 
+@pytest.mark.nightly("long-operations")
 class ClockTest(ClusterTest):
     def restart_with_clocks_ahead(self, seconds):
         for node in self.nodes:
@@ -26,7 +27,6 @@ class ClockTest(ClusterTest):
         self.ok(node.call("PUT", QUEUE, {}))
         return self.ok(node.call("GET", "/v1/cluster"))["log_time_ms"] / 1000 - time.time()
 
-    @pytest.mark.slow
     def test_clocks_that_were_ahead_leave_a_trace_and_can_be_rewound(self):
         self.create_nodes()
         self.restart_with_clocks_ahead(0)

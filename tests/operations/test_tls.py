@@ -169,6 +169,7 @@ class ClientListener(TlsTest):
         self.assertIn("Use https://", refused.exception.details())
         self.assertNotIn(ADMIN_TOKEN, node.log())
 
+    @pytest.mark.nightly("long-operations")
     def test_stalled_handshakes_do_not_starve_others(self) -> None:
         node = self.start_https(connections_max=20)
         for index in range(25):
@@ -178,6 +179,7 @@ class ClientListener(TlsTest):
         self.assertGreaterEqual(node.metric(failures("client", "timeout")), 15)
         self.assertEqual(node.metric("bessemer_http_connections_refused"), 0)
 
+    @pytest.mark.nightly("long-operations")
     def test_tls_is_enabled_and_then_required_without_a_restart(self) -> None:
         [node] = self.create()
         node.start()
@@ -239,6 +241,7 @@ class Configuration(TlsTest):
         node.config = saved
         return self.run_cli("config", "check", "--config", path, "--runner-slots=0")
 
+    @pytest.mark.nightly("long-operations")
     def test_every_key_format_and_a_combined_file_with_a_chain(self) -> None:
         node = self.start_https()
         intermediate = Authority(self.directory, self.ca)
@@ -360,6 +363,7 @@ class Clients(TlsTest):
         result = self.run_cli("project", "list", "--json", "--url", url, **system)
         self.assert_cli(result, 0, '"projects":[]')
 
+    @pytest.mark.nightly("long-operations")
     def test_a_remote_runner_runs_a_task(self) -> None:
         directory = pathlib.Path(tempfile.mkdtemp(prefix="bessemer-test-"))
         self.addCleanup(shutil.rmtree, directory, ignore_errors=True)
@@ -476,6 +480,7 @@ class Peers(TlsTest):
         queue = self.ok(nodes[0].call("GET", "/3/projects/p/queues/q"))["queue"]
         self.assertEqual(queue["size"], len(posted))
 
+    @pytest.mark.nightly("long-operations")
     def test_a_membership_change_follows_the_leader_over_tls(self) -> None:
         nodes = self.create(2)
         for node in nodes:

@@ -8,6 +8,7 @@ import tempfile
 import urllib.parse
 from unittest import mock
 
+import pytest
 import requests
 
 import grpc
@@ -23,6 +24,7 @@ def field(number, value):
     return bytes([number << 3 | 2, len(value)]) + value
 
 
+@pytest.mark.nightly("long-operations")
 class TlsClientsTest(GeneratingTest):
     @classmethod
     def setUpClass(cls):

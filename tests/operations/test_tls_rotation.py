@@ -79,7 +79,7 @@ class Load:
             client.result()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-operations")
 class TlsRotationTest(GeneratingTest):
     def install(self, node, *names):
         for name in names:

@@ -276,6 +276,7 @@ class Cluster(TracingTest):
             self.assertEqual(self.cli_with(own, *arguments).stdout, f"{own}|{STATE}")
 
 
+@pytest.mark.nightly("long-operations")
 class OneNode(TracingTest):
     """It starts without a collector, and is restarted with other settings."""
 
@@ -289,7 +290,6 @@ class OneNode(TracingTest):
     def wait_for_metric(self, name: str, value: int) -> None:
         wait_until(f"{name} is {value}", 60, lambda: self.node.metric(name) == value)
 
-    @pytest.mark.slow
     def test_from_no_collector_to_a_failing_collector(self) -> None:
         self.put_code("show", SHOW)
         self.assertEqual(self.log_of(self.submit("show")), f"{self.trace}|{STATE}")

@@ -31,6 +31,7 @@ def partial(event, context):
 """
 
 
+@pytest.mark.nightly("long-operations")
 class Triggers(ProjectTest):
     def handler(self, name: str) -> None:
         file = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "job.py"
@@ -59,6 +60,7 @@ class Triggers(ProjectTest):
     def drained(self) -> None:
         wait_until("an empty queue", 60, lambda: self.get("/queues/q")["size"] == 0)
 
+    @pytest.mark.quick
     def test_a_listed_message_is_retried_alone_and_the_rest_are_acked(self) -> None:
         self.handler("partial")
         self.do("queue post q a bad c")
@@ -73,7 +75,6 @@ class Triggers(ProjectTest):
         bodies = [one["body"] for one in self.get("/queues/d/messages?count=9")["messages"]]
         self.assertEqual(bodies, ["bad"])
 
-    @pytest.mark.slow
     def test_metrics_show_the_failed_messages_of_a_complete_task(self) -> None:
         def counts() -> list[float]:
             labels = f'{{project="{self.project}",queue="q"}}'
@@ -87,7 +88,6 @@ class Triggers(ProjectTest):
         wait_until("the metrics", 60, lambda: counts() == [1, 2, 2])
         self.assertEqual([task["batch"]["failed"] for task in self.tasks()], [2, 1, 1])
 
-    @pytest.mark.slow
     def test_a_backlog_takes_full_batches_also_in_a_fresh_process(self) -> None:
         self.put_code("copy", 'cp "$PAYLOAD_FILE" "$RESULT_FILE"')
         bodies = [str(number) for number in range(1150)]
@@ -126,6 +126,7 @@ class Triggers(ProjectTest):
         again = self.ended(self.do("task retry", task["id"]).strip())
         self.assertEqual(self.result(again)["Records"], [record])
 
+    @pytest.mark.quick
     def test_a_route_gives_the_http_event(self) -> None:
         self.handler("echo")
         self.do("route add ANY /* --code echo")
@@ -142,6 +143,7 @@ class Triggers(ProjectTest):
         plain = {"statusCode": 404}
         self.assertEqual(self.ok(self.call("POST", f"{self.v1}/codes/echo/invoke", plain)), plain)
 
+    @pytest.mark.quick
     def test_a_worker_sets_only_safe_headers(self) -> None:
         self.handler("respond")
         self.put_code("fresh", 'cat > "$RESPONSE_FILE"')
@@ -163,6 +165,7 @@ class Triggers(ProjectTest):
         self.assertEqual(reply.status, 502)
         self.assertIn(b"a body that is not a string", reply.body)
 
+    @pytest.mark.quick
     def test_a_preflight_needs_no_token_and_starts_no_task(self) -> None:
         def preflight(path: str, method: str = "PUT") -> Reply:
             headers = {
@@ -186,6 +189,7 @@ class Triggers(ProjectTest):
         token = self.output("token", "create", "--allow", "invoke:*").strip()
         self.assertEqual(preflight(f"/any?token={token}").task, self.first_task()["id"])
 
+    @pytest.mark.quick
     def test_a_redirect_to_a_path_of_the_route_stays_in_the_project(self) -> None:
         def sent(path: str, location: str, headers: dict | None = None) -> str:
             response = {"statusCode": 307, "headers": {"Location": location}}
@@ -217,7 +221,6 @@ class Triggers(ProjectTest):
         self.do("route add POST /a --code fail --reply soon")
         self.assertEqual(self.hit("/a").status, 502)
 
-    @pytest.mark.slow
     def test_a_schedule_gives_its_payload_or_the_scheduled_event(self) -> None:
         self.handler("echo")
         self.do("schedule create echo")
@@ -230,7 +233,6 @@ class Triggers(ProjectTest):
         (task,) = wait_until("a third task", 60, lambda: self.tasks()[2:])
         self.assertEqual(self.result(self.ended(task["id"])), {"a": 1})
 
-    @pytest.mark.slow
     def test_a_dedicated_runner_gets_the_largest_event_and_returns_responses(self) -> None:
         token, directory = self.directory / "token", self.directory / "runner"
         token.write_text(self.cli("pool", "token", "far", status=0).stdout)

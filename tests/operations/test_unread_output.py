@@ -26,6 +26,7 @@ def crash():
 """
 
 
+@pytest.mark.nightly("long-workers")
 class UnreadOutput(WorkerTest):
     def setUp(self) -> None:
         super().setUp()
@@ -70,19 +71,17 @@ class UnreadOutput(WorkerTest):
         self.assertEqual(len(self.log_of(self.submit("loud"))), 300_001)
         self.assert_stops(worker)
 
+    @pytest.mark.quick
     def test_a_worker_whose_job_fills_the_pipe_of_both_streams(self) -> None:
         self.check_worker(stdout=self.pipe(), stderr=subprocess.STDOUT)
 
-    @pytest.mark.slow
     def test_a_worker_with_unread_standard_output(self) -> None:
         self.check_worker(stdout=self.full_pipe())
 
-    @pytest.mark.slow
     def test_a_preloading_worker_with_both_streams_unread(self) -> None:
         pipe = self.full_pipe()
         self.check_worker("--preload", stdout=pipe, stderr=pipe)
 
-    @pytest.mark.slow
     def test_a_runner_with_unread_standard_error(self) -> None:
         self.put_code("echo", "echo ran", pool="remote")
         (token := self.tmp / "token").write_text(self.cli("pool", "token", "remote").stdout)

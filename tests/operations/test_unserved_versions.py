@@ -7,6 +7,8 @@ import json
 import re
 import shutil
 
+import pytest
+
 import data_sample
 import grpc
 from testkit import ADMIN_TOKEN, ClusterTest, Failed, bessemer, binary, execute, wait_until
@@ -27,6 +29,7 @@ ANY_VERSION = {
 }
 
 
+@pytest.mark.slow
 class UnservedVersions(ClusterTest):
     def unpack(self, version):
         sample = data_sample.TESTS / f"compat/format-{version}"

@@ -26,6 +26,7 @@ NEWER = PYTHON.replace("retries=0", "retries=4").replace('"version": 1', '"versi
 NEWER += "\n@bessemer.task\ndef added():\n    return 'new'\n"
 
 
+@pytest.mark.nightly("long-workers")
 class Running(WorkerTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
@@ -64,6 +65,7 @@ class Running(WorkerTest):
         self.assertEqual({*self.work.iterdir()}, files | {self.work / "exited"})
         self.assertEqual((self.processes(), [*self.tmp.iterdir()]), ([], []))
 
+    @pytest.mark.quick
     def test_python_functions_share_a_process_in_this_environment(self) -> None:
         self.check_environment()
 
@@ -72,7 +74,6 @@ class Running(WorkerTest):
         self.use_node()
         self.check_environment()
 
-    @pytest.mark.slow
     def test_bad_input_is_explained_and_registers_nothing(self) -> None:
         (self.work / "empty.py").write_text("")
         (self.work / "wrong.py").write_text("\n1 / 0\n")
@@ -116,7 +117,6 @@ class Running(WorkerTest):
         for end in self.ended(task), json.loads(second.output().splitlines()[-1]):
             self.assertEqual(end["state"], "complete")
 
-    @pytest.mark.slow
     def test_a_process_that_has_grown_too_large_exits_and_is_replaced(self) -> None:
         grow = "@bessemer.task\ndef grow(mib, kept=[]):\n    kept.append(b'x' * (mib << 20))\n"
         (self.work / "tasks.py").write_text(f"{PYTHON}{grow}    return os.getpid()\n")
@@ -125,7 +125,6 @@ class Running(WorkerTest):
         self.assertEqual([pids.index(pid) for pid in pids], [0, 0, 2])
         wait_until("its exit handlers have run", 60, (self.work / "exited").exists)
 
-    @pytest.mark.slow
     def test_reload_applies_each_save_and_survives_a_broken_one(self) -> None:
         worker = self.start("tasks", "--reload").ready()
         (self.work / "tasks.py").write_text("def (")
@@ -136,7 +135,6 @@ class Running(WorkerTest):
             version = self.result(self.submit("look"))["version"]
             self.assertEqual((version, self.code("look")["retries"]), expected)
 
-    @pytest.mark.slow
     def test_it_works_and_drains_after_its_output_was_closed(self) -> None:
         command = [binary(), "worker", "tasks", "--processes=1", f"--token={self.worker_token}"]
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
@@ -173,11 +171,9 @@ class Running(WorkerTest):
         (self.work / "bessemer.app.toml").write_text('name = "shop"')
         self.assertIn("0 deleted", self.output("deploy", "--prune"))
 
-    @pytest.mark.slow
     def test_python_logs_its_stack_at_a_timeout_also_after_a_take_over(self) -> None:
         self.check_take_over_and_stacks(spin=r"line \d+ in spin", stall=r"line \d+, in stall")
 
-    @pytest.mark.slow
     def test_node_logs_its_stack_at_a_timeout_also_after_a_take_over(self) -> None:
         self.use_node()
         self.check_take_over_and_stacks(spin="at spinning", stall="stall was waiting.*Timeout")
@@ -191,20 +187,22 @@ class Fleet(WorkerTest):
         self.assertEqual((output.count("create code look"), self.code("look")["revision"]), (1, 1))
         self.assertNotIn("warning", output)
 
+    @pytest.mark.nightly("long-workers")
     def test_four_workers_start_at_once(self) -> None:
         self.check_simultaneous_start(4)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_twenty_workers_start_at_once(self) -> None:
         self.check_simultaneous_start(20)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_300_functions_submit_each_other(self) -> None:
         function = "@bessemer.task\ndef f{}():\n    return look.submit().id\n"
         (self.work / "tasks.py").write_text(PYTHON + "".join(map(function.format, range(300))))
         self.start("tasks").prints("306 functions")
         self.assertEqual(self.result(self.result(self.submit("f299")))["version"], 1)
 
+    @pytest.mark.nightly("long-workers")
     def test_an_old_worker_keeps_newer_settings_and_gets_only_its_functions(self) -> None:
         old = self.start("tasks").ready()
         before = self.result(self.submit("look"))["pid"]
@@ -237,6 +235,7 @@ class Fleet(WorkerTest):
         self.start("tasks").prints(f"hold {task} complete")
         self.assertEqual(len([*self.tmp.iterdir()]), 1)
 
+    @pytest.mark.nightly("long-workers")
     def test_tasks_wait_while_no_process_can_start(self) -> None:
         listen = f"--ops-listen=127.0.0.1:{free_ports(1)}"
         worker = self.start("tasks", listen).ready()
@@ -270,6 +269,6 @@ class Fleet(WorkerTest):
     def test_it_outlasts_an_outage_at_its_start_and_one_beyond_its_lease(self) -> None:
         self.check_outage(0)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_it_outlasts_an_outage_of_five_minutes(self) -> None:
         self.check_outage(300)

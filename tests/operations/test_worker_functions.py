@@ -37,6 +37,7 @@ class Functions(WorkerTest):
         self.ended(task)
         self.assertIn("deployed", self.output("task", "logs", task))
 
+    @pytest.mark.nightly("long-workers")
     def test_a_task_may_invoke_the_300_functions_of_its_application_and_no_other(self) -> None:
         own = [{"kind": "code", "name": f"f{number}"} for number in range(300)]
         update = {"lock_id": "a", "own": own, "registration": "r1"}
@@ -59,11 +60,11 @@ class Functions(WorkerTest):
         refused = self.node.call("PUT", f"{self.v1}/codes/f0", body, token=token.strip())
         self.assertEqual(refused.status, 403)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-workers")
     def test_70_functions_call_each_other(self) -> None:
         self.check_worker_and_deploy(70)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_300_functions_call_each_other(self) -> None:
         self.check_worker_and_deploy(300)
 
@@ -82,6 +83,7 @@ class Functions(WorkerTest):
         self.assertEqual(self.result(self.result(waiting)), 69)
         self.assertEqual(self.code("first")["allow"], ["invoke@shop", "read@shop"])
 
+    @pytest.mark.nightly("long-workers")
     def test_take_over_alone_deploys_the_functions_of_a_worker_without_a_manifest(self) -> None:
         (self.work / "tasks.py").write_text("import bessemer\n@bessemer.task\ndef f(): return 7\n")
         self.start("tasks").ready().stop()

@@ -124,6 +124,7 @@ def is_guard(pid: int) -> bool:
         return False
 
 
+@pytest.mark.nightly("long-workers")
 class Preload(WorkerTest):
     def setUp(self) -> None:
         super().setUp()
@@ -141,6 +142,7 @@ class Preload(WorkerTest):
         words = worker.prints(f" for {how}\n").output().rpartition("pids ")[2].split()
         return task, [int(word) for word in words[:3]]
 
+    @pytest.mark.quick
     def test_processes_are_forked_from_one_import(self) -> None:
         self.write_manifest('[defaults.env]\nCOLOR = "red"')
         worker = self.preload("--max-tasks-per-child=1")
@@ -181,7 +183,6 @@ class Preload(WorkerTest):
         counts = [exported.count(f'"own.{kind}"') for kind in ("span", "metric", "log")]
         self.assertEqual(counts, [2, 2, 2])
 
-    @pytest.mark.slow
     def test_a_task_ends_with_all_its_processes_while_the_parent_hangs(self) -> None:
         worker = self.preload("--processes", "3")
         [parent] = self.pids("imports")
@@ -195,7 +196,6 @@ class Preload(WorkerTest):
         self.assertEqual((worker.stop(), self.processes()), (0, []))
         self.assertIn("killing the application's parent process", worker.output())
 
-    @pytest.mark.slow
     def test_a_killed_init_or_guard_leaves_no_process_of_its_task(self) -> None:
         worker = self.preload()
         for victim in "init", "guard":
@@ -213,7 +213,6 @@ class Preload(WorkerTest):
         worker.process.kill()
         wait_until("its processes end", 60, lambda: not any(map(is_running, started)))
 
-    @pytest.mark.slow
     def test_tasks_finish_after_a_sigterm_to_every_process(self) -> None:
         worker = self.preload()
         task = self.submit("hold", "gate")
@@ -234,7 +233,6 @@ class Preload(WorkerTest):
         self.assertEqual((worker.process.wait(60), self.processes()), (1, []))
         self.assertEqual(self.ended(task)["state"], "complete")
 
-    @pytest.mark.slow
     def test_timeouts_stop_a_process_and_interrupt_a_thread(self) -> None:
         for threads, name, text in (1, "spin", "in spin"), (2, "doze", "woken"):
             worker = self.preload(f"--threads={threads}")
@@ -242,7 +240,6 @@ class Preload(WorkerTest):
             self.assertIn(text, self.output("task", "logs", task))
             self.assertEqual(worker.stop(), 0)
 
-    @pytest.mark.slow
     def test_a_large_process_is_replaced_and_a_reload_replaces_the_parent(self) -> None:
         worker = self.preload("--reload", "--max-memory-per-child=1")
         self.assertEqual(len({self.result(self.submit("look"))["pid"] for _ in range(2)}), 2)
@@ -251,7 +248,6 @@ class Preload(WorkerTest):
         self.assertEqual(self.result(self.submit("look"))["version"], 2)
         self.assertEqual([*map(is_running, self.pids("imports"))], [False, True])
 
-    @pytest.mark.slow
     def test_what_cannot_be_preloaded_is_explained(self) -> None:
         def check(text: str, *arguments: str, **variables: str) -> None:
             worker = self.start("--preload", *arguments, **variables)

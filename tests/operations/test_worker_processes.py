@@ -33,6 +33,7 @@ export const pid = task("pid", (leaves) => {
 """
 
 
+@pytest.mark.nightly("long-workers")
 class OwnSigterm(WorkerTest):
     def check(self, *arguments):
         worker = self.start(*arguments).ready()
@@ -47,7 +48,6 @@ class OwnSigterm(WorkerTest):
         (self.work / "gate").touch()
         worker.prints("an idle complaint")
 
-    @pytest.mark.slow
     def test_the_same_holds_for_threads_forks_and_commands(self):
         (self.work / "tasks.py").write_text(PYTHON)
         for arguments in (

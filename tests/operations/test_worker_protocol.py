@@ -12,6 +12,7 @@ from worker_command_support import WorkerTest
 CLIENT = [sys.executable, str(pathlib.Path(__file__).with_name("protocol_client.py"))]
 
 
+@pytest.mark.nightly("long-workers")
 class Commands(WorkerTest):
     def test_output_goes_to_the_task_or_to_the_worker_and_a_wrapper_is_allowed(self):
         worker = self.start("--", "sh", "-c", '"$@"; echo wrapper ends', "sh", *CLIENT).ready()
@@ -56,7 +57,6 @@ class Commands(WorkerTest):
         self.assertNotIn("lease", worker.output())
         self.assertEqual(len(self.processes()), 4, "the worker, a guard, its init and the command")
 
-    @pytest.mark.slow
     def test_a_process_is_replaced_after_a_crash_a_drain_or_a_task_that_does_not_stop(self):
         worker = self.start("--", *CLIENT).ready()
         crashed = self.ended(self.submit("act", "crash"))
@@ -67,7 +67,6 @@ class Commands(WorkerTest):
         worker.prints("cleaning up")
         self.assertNotEqual(self.result(self.submit("act", "plain")), drained)
 
-    @pytest.mark.slow
     def test_a_replacement_with_other_functions_gets_no_task(self):
         worker = self.start("--max-tasks-per-child=1", "--", *CLIENT).ready()
         (self.work / "changed").touch()
@@ -77,6 +76,7 @@ class Commands(WorkerTest):
         (self.work / "changed").unlink()
         self.assertEqual(self.ended(waiting)["state"], "complete")
 
+    @pytest.mark.quick
     def test_functions_with_different_concurrency_share_a_process(self):
         worker = self.start("--", *CLIENT).ready()
         held = [self.submit("wide", "gate") for _ in range(4)]
@@ -87,7 +87,6 @@ class Commands(WorkerTest):
         (self.work / "gate").touch()
         self.assertEqual({self.result(task) for task in held}, {process})
 
-    @pytest.mark.slow
     def test_a_task_outlives_a_wrapper_that_dies_of_a_sigterm_to_every_process(self):
         worker = self.start("--", "sh", "-c", '"$@"; true', "sh", *CLIENT).ready()
         task = self.submit("act", "slow")

@@ -3,6 +3,8 @@
 import json
 from typing import Any
 
+import pytest
+
 from testkit import wait_until
 from worker_command_support import Worker, WorkerTest
 
@@ -83,7 +85,9 @@ class Base(WorkerTest):
         return (self.work / "notes").read_text().splitlines()
 
 
+@pytest.mark.nightly("long-workers")
 class Rename(Base):
+    @pytest.mark.quick
     def test_stranded_jobs_are_reported_and_an_alias_resumes_them(self) -> None:
         old = self.release()
         first = self.suspended("a")
@@ -148,6 +152,7 @@ class Rename(Base):
         self.assertIn("2 updated, 2 deleted", deploy("--prune", name="process"))
 
 
+@pytest.mark.nightly("long-workers")
 class Arguments(Base):
     def unfit(self, task: str, worker: Worker) -> None:
         self.approve(task)
@@ -183,6 +188,7 @@ class Arguments(Base):
         self.assertEqual(self.result(task), ["a", "Ada"])
 
 
+@pytest.mark.nightly("long-workers")
 class Commands(Base):
     def test_costs_and_numbers_are_submitted_and_unfinished_jobs_erased(self) -> None:
         self.release()

@@ -104,7 +104,7 @@ class LostTasks(Base):
         self.assertFalse(group.get("versions"))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-workers")
 class Parents(Base):
     def test_a_good_version_is_not_blamed_for_a_child_and_its_parent_is_retried(self):
         # Tokens decide which version runs which function.
@@ -128,7 +128,7 @@ class Parents(Base):
         self.assertEqual((self.work / "shipped").read_text(), "A\n")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-workers")
 class Names(Base):
     def git(self, *words):
         identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]

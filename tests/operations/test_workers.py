@@ -60,6 +60,7 @@ class ProcessWorkers(CommonCases, ProjectTest):
         self.assertIn("ruby-2.1", json.loads(self.fetch("GET", "/2/stacks")))
 
 
+@pytest.mark.nightly("long-workers")
 @pytest.mark.root
 class IsolatedProcessWorkers(CommonCases, ProjectTest):
     """The same under `task_user`."""
@@ -68,5 +69,6 @@ class IsolatedProcessWorkers(CommonCases, ProjectTest):
     def launch(cls, owner: ClusterTest) -> list[Node]:
         return cls.launch_dev({"BESSEMER_TASK_USER": "nobody"})
 
+    @pytest.mark.slow
     def test_the_worker_is_not_root(self) -> None:
         self.assert_prints(self.script("id -un"), "nobody\n")

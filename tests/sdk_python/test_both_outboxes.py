@@ -191,6 +191,7 @@ class Cases:
         (task,) = self.tasks()
         self.assertLessEqual((options | {"label": "kept"}).items(), task.items())
 
+    @pytest.mark.nightly("long-celery")
     def test_a_list_and_a_group_of_several_requests(self) -> None:
         calls = [{"label": name, "args": [name * 150_000]} for name in "abc"]
         self.commit(calls, {"members": calls, "name": "a/b (é)"})
@@ -199,6 +200,7 @@ class Cases:
         group = self.ok(self.call("GET", f"{self.v1}/task-groups/a%2Fb%20%28%C3%A9%29"))
         self.assertEqual((group["total"], group["state"]), (3, "sealed"))
 
+    @pytest.mark.nightly("long-celery")
     def test_what_the_cluster_can_never_accept_raises_before_the_commit(self) -> None:
         long, parent = "é" * 128, f"00-{'1' * 32}-{'2' * 16}-01"
         cases = [
@@ -231,6 +233,7 @@ class Cases:
         self.drain()
         self.assertEqual(len(self.tasks()), 1)
 
+    @pytest.mark.nightly("long-celery")
     def test_a_tenants_transaction_writes_where_the_sweeper_reads(self) -> None:
         self.database.execute("CREATE TABLE acme.bessemer_outbox (LIKE bessemer_outbox)")
         self.commit("SET LOCAL search_path = acme, public", {"label": "both"})
@@ -238,6 +241,7 @@ class Cases:
         self.drain()
         self.assertEqual((self.labels(), self.rows("acme.bessemer_outbox")), (["both", "own"], {}))
 
+    @pytest.mark.nightly("long-celery")
     def test_a_table_that_no_sweeper_finds_is_refused_and_a_listener_can_select_it(self) -> None:
         self.database.execute("ALTER TABLE bessemer_outbox SET SCHEMA acme")
         with self.assertRaisesRegex(Raised, "^ConfigurationError: .*bessemer_outbox"):
@@ -268,6 +272,7 @@ class Cases:
         (task,) = (task for task in self.tasks() if task["label"] == "delayed")
         self.assertEqual(round((task["delayed_until_ms"] - written_ms) / HOUR_MS), 3)
 
+    @pytest.mark.nightly("long-celery")
     def test_an_early_id_names_its_task(self) -> None:
         ids = [f"ea{os.urandom(11).hex()}" for _ in range(3)]
         for id in ids:
@@ -304,6 +309,7 @@ class Cases:
             self.assertEqual((rows[id]["refused"], rows[id]["tries"]), (True, 1))
             self.assertRegex(rows[id]["error"], reason)
 
+    @pytest.mark.nightly("long-celery")
     def test_a_refusal_is_reported_and_a_senders_problem_neither_hides_nor_causes_one(self) -> None:
         late = self.insert(submit({"code": "late"}))
         self.insert(submit({}))
@@ -323,6 +329,7 @@ class Cases:
         self.restart(BESSEMER_TOKEN=self.create_token("--allow", "invoke:late")["token"])
         self.assertEqual((self.sweep(), self.rows()), (1, {}))
 
+    @pytest.mark.nightly("long-celery")
     def test_rows_of_another_project_or_version_are_left_alone(self) -> None:
         self.insert(submit({}), project="production", created_ms=0)
         self.insert(submit({}), version=3, refused=True)
@@ -340,6 +347,7 @@ class Cases:
         group = self.ok(self.call("GET", f"{self.v1}/task-groups/sample%2F1"))
         self.assertEqual(group["state"], "sealed")
 
+    @pytest.mark.nightly("long-celery")
     def test_a_backlog_is_sent_in_batches(self) -> None:
         def requests() -> float:
             return self.node.metric("bessemer_http_requests_total")
@@ -350,6 +358,7 @@ class Cases:
         self.assertEqual((self.sweep(), self.rows()), (520, {}))
         self.assertLess(requests() - before, 20)
 
+    @pytest.mark.nightly("long-celery")
     def test_a_workers_sweeper_reports_failures_and_outlasts_a_silent_connection(self) -> None:
         proxy = self.enterContext(contextlib.closing(Proxy(self.postgres.port)))
         url = self.postgres.url().replace(str(self.postgres.port), str(proxy.port))

@@ -66,6 +66,7 @@ def list_waiting(sender, **_):
 """
 
 
+@pytest.mark.nightly("long-celery")
 class Nautobot(CeleryTest):
     def setUp(self) -> None:
         super().setUp()

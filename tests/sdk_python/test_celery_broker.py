@@ -138,19 +138,19 @@ class Reading(CeleryTest):
         for call in receiver.capture, app.control.enable_events:
             self.assertRaisesRegex(NotImplementedError, "no Celery events", call)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-celery")
     def test_flower_exits_with_the_reason(self) -> None:
         done = self.execute(sys.executable, "-Bc", FLOWER, env=self.variables, status=1)
         self.assertIn("no Celery events", done.stderr)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-celery")
     def test_install_all_covers_earlier_and_later_applications(self) -> None:
         done = self.execute(sys.executable, "-Bc", FRAMEWORK, env=self.variables, status=0)
         self.assertEqual(done.stdout.split(), [*["bessemer://"] * 3, "disabled://"])
         self.assertEqual(application().connection().channel().client.llen("framework"), 3)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 class Workers(CeleryTest):
     def start(self, module: str, queue: str, *arguments: str, more: str = "") -> pathlib.Path:
         """Returns the worker's log."""

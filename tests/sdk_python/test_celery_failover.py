@@ -2,6 +2,7 @@
 
 import datetime
 import importlib
+import sys
 
 import pytest
 
@@ -11,13 +12,19 @@ from testkit import under_load, until_applied, wait_until
 from testkit.celery import CeleryTest
 
 MODULE = "celery_failover_app"
-CHORDS, MEMBERS, DELAYED = 40, 24, 1000
+# Long enough that some ETAs are still ahead when the leader is killed.
+ETAS_SPAN = datetime.timedelta(seconds=15)
 # For waits behind the backlog.
 SECONDS = 300
 
 
-@pytest.mark.slow
-class Failover(CeleryTest):
+class Cases:
+    """Runs `chords` chords of `members` tasks each, and `delayed` tasks with an ETA."""
+
+    chords: int
+    members: int
+    delayed: int
+
     @classmethod
     def launch(cls, owner):
         return owner.start_cluster(3)
@@ -28,11 +35,13 @@ class Failover(CeleryTest):
     def completed(self, code):
         return self.ok(self.call("GET", f"{self.v1}/codes/{code}/stats"))["complete"]
 
-    def test_2000_tasks_have_their_results_and_each_chord_one_body(self):
+    def test_all_tasks_have_their_results_and_each_chord_one_body(self):
         # With Celery's default grace, the dead worker's task would fail only after 10 minutes.
         options = "-c", "4", "--disconnect-grace-secs", "0"
         doomed = self.start_worker(self, self.work / "doomed.log", MODULE, *options, DOOMED="1")
         tasks = importlib.import_module(MODULE)
+        # Its application is bound to this cluster.
+        self.addCleanup(sys.modules.pop, MODULE)
         tasks.app.set_current()
         held = celery.chord([tasks.late.s("late"), tasks.square.s(3)])(tasks.total.s())
         unsafe = tasks.early.delay("early")
@@ -41,16 +50,17 @@ class Failover(CeleryTest):
         self.start_worker(self, self.work / "survivor.log", MODULE, "-c", "2")
 
         self.bessemer("code", "pause", "square")
-        ranges = [range(first, first + MEMBERS) for first in range(CHORDS)]
+        ranges = [range(first, first + self.members) for first in range(self.chords)]
         bodies = [celery.chord([*map(tasks.square.s, some)])(tasks.total.s()) for some in ranges]
         now = datetime.datetime.now(datetime.UTC)
-        etas = [now + datetime.timedelta(milliseconds=15 * number) for number in range(DELAYED)]
+        etas = [now + ETAS_SPAN * number / self.delayed for number in range(self.delayed)]
         delayed = celery.group([tasks.square.s(n).set(eta=eta) for n, eta in enumerate(etas)])()
         self.bessemer("code", "resume", "square")
 
-        wait_until("the first results", SECONDS, lambda: self.completed("square") >= 100)
+        count = self.chords * self.members + self.delayed
+        wait_until("the first results", SECONDS, lambda: self.completed("square") >= count // 20)
         doomed.kill()
-        wait_until("more results", SECONDS, lambda: self.completed("square") >= 300)
+        wait_until("more results", SECONDS, lambda: self.completed("square") >= count // 7)
         leader = self.leader()
         leader.kill()
         self.node = next(node for node in self.nodes if node is not leader)
@@ -59,7 +69,7 @@ class Failover(CeleryTest):
         timeout_s = under_load(SECONDS)
         self.assertEqual([body.get(timeout_s) for body in [held, *bodies]], [10, *sums])
         values, starts = zip(*delayed.get(timeout_s), strict=True)
-        self.assertEqual(values, tuple(number * number for number in range(DELAYED)))
+        self.assertEqual(values, tuple(number * number for number in range(self.delayed)))
         for start, eta in zip(starts, etas, strict=True):
             # The cluster's clock may differ a little from this one after an election.
             self.assertGreater(start, eta.timestamp() - 1)
@@ -74,3 +84,13 @@ class Failover(CeleryTest):
         )
         self.assertEqual(self.ended(retry["id"])["state"], "complete")
         self.assertEqual(tasks.app.AsyncResult(unsafe.id).get(timeout=60), [1, 0])
+
+
+@pytest.mark.slow
+class Failover(Cases, CeleryTest):
+    chords, members, delayed = 10, 20, 100
+
+
+@pytest.mark.nightly("long-celery")
+class FailoverOf2000Tasks(Cases, CeleryTest):
+    chords, members, delayed = 40, 24, 1000

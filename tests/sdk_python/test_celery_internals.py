@@ -81,7 +81,7 @@ def test_the_private_names_exist() -> None:
     assert [(owner, name) for owner, name in pairs if not hasattr(owner, name)] == []
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 @pytest.mark.online
 def test_the_private_names_exist_in_the_oldest_celery(tmp_path: pathlib.Path) -> None:
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target"]

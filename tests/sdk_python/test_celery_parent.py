@@ -150,6 +150,7 @@ def retire():
 GEVENT = "from gevent import monkey\nmonkey.patch_all()\n"
 
 
+@pytest.mark.nightly("long-celery")
 class CeleryParent(WorkerTest):
     def setUp(self) -> None:
         super().setUp()
@@ -168,7 +169,6 @@ class CeleryParent(WorkerTest):
         source = f"from shop import *; print(json.dumps({expression}))"
         return json.loads(self.execute(sys.executable, "-Bc", source, status=0).stdout)
 
-    @pytest.mark.slow
     def test_signals_arrive_where_and_when_they_do_in_celery(self) -> None:
         self.write(APP + SIGNALS)
         port = free_ports(1)
@@ -193,7 +193,6 @@ class CeleryParent(WorkerTest):
             self.events_of(first[0]), ["worker_process_init", "worker_process_shutdown"]
         )
 
-    @pytest.mark.slow
     def test_bootsteps_run_in_a_parent_also_with_the_pool_solo(self) -> None:
         self.write(APP + STEPS)
         worker = self.start("-A", "shop", "-Psolo").ready()
@@ -203,7 +202,6 @@ class CeleryParent(WorkerTest):
         self.assertEqual(worker.stop(), 0)
         self.assertEqual(self.events_of(self.events()[0][1]), ["import", "start", "stop"])
 
-    @pytest.mark.slow
     def test_a_bootstep_that_cannot_run_stops_the_worker(self) -> None:
         self.write(APP + REFUSED_STEPS)
         worker = self.start("-A", "shop").prints("consumer bootstep shop.Listener")
@@ -213,7 +211,6 @@ class CeleryParent(WorkerTest):
         worker = self.start("-A", "shop").prints("the port is in use")
         self.assertEqual((worker.process.wait(60), " is ready" in worker.output()), (1, False))
 
-    @pytest.mark.slow
     def test_prefork_and_the_flag_select_a_parent(self) -> None:
         self.write(APP)
         for flags, imports in ("-Pprefork", 1), ("-Psolo", 2), ("-Psolo --preload", 1):
@@ -221,13 +218,13 @@ class CeleryParent(WorkerTest):
             self.assertEqual(len(self.events()), imports)
             (self.work / "events").unlink()
 
-    @pytest.mark.slow
     def test_a_process_does_not_use_a_django_connection_of_its_parent(self) -> None:
         (self.work / "settings.py").write_text(SETTINGS)
         self.write(APP + DJANGO)
         self.start("-A", "shop", DJANGO_SETTINGS_MODULE="settings").ready()
         self.assertEqual(self.events_of(self.evaluate("query.delay().get(60)")), ["connect"])
 
+    @pytest.mark.quick
     def test_after_fork_handlers_run_before_a_process_is_initialized(self) -> None:
         self.write(APP + AFTER_FORK)
         self.start("-A", "shop").ready()
@@ -241,7 +238,6 @@ class CeleryParent(WorkerTest):
         pid, name = self.evaluate("current.delay().get(60)")
         self.assertEqual((worker.stop(), name, self.events_of(pid)), (0, "shop", ["shutdown"]))
 
-    @pytest.mark.slow
     def test_a_process_that_sends_itself_sigterm_finishes_and_is_replaced(self) -> None:
         self.write(APP + RETIRE)
         for pool in "prefork", "solo", "threads":
@@ -250,7 +246,6 @@ class CeleryParent(WorkerTest):
             self.assertEqual((worker.stop(), len(set(pids))), (0, 2), pool)
             self.assertIn("shutdown", self.events_of(pids[0]))
 
-    @pytest.mark.slow
     def test_gevents_patches_work_with_processes_and_are_refused_with_threads(self) -> None:
         self.write(GEVENT + APP)
         worker = self.start("-A", "shop", "-Pthreads", "--processes", "4").prints("gevent or")

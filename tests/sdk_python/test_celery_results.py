@@ -86,7 +86,7 @@ class Results(Base):
         self.app.backend.mark_as_failure(name := uuid(), self.tasks.Declined("x" * (1 << 20)))
         self.assertIsInstance(self.app.AsyncResult(name).result, self.tasks.Declined)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-celery")
     def test_a_large_result_reaches_the_body(self):
         result = chord([self.tasks.multiply.s("x", 400_000)])(self.tasks.echo.s())
         self.assertEqual(list(map(len, result.get(SECONDS))), [400_000])
@@ -171,7 +171,7 @@ class Results(Base):
         self.assertIsInstance(self.outcome(result), tasks.Declined)
         self.assertEqual(self.recorded(name), ["Declined"])
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-celery")
     def test_then_runs_in_the_background_under_gevent(self):
         script = (
             "from gevent import monkey, queue; monkey.patch_all()\n"
@@ -234,12 +234,14 @@ class Failures:
 
 @pytest.mark.slow
 class Aborts(Failures, Base):
+    @pytest.mark.nightly("long-celery")
     def test_time_limit(self):
         name = uuid()
         result = self.tasks.hang.apply_async(link_error=self.tasks.record_error.s(name))
         self.assertRaises(exceptions.TimeLimitExceeded, result.get, SECONDS)
         self.assertEqual(self.recorded(name) + self.recorded(result.id), ["TimeLimitExceeded"] * 2)
 
+    @pytest.mark.nightly("long-celery")
     def test_expiry(self):
         gate = uuid()
         for _ in range(2):
@@ -251,6 +253,7 @@ class Aborts(Failures, Base):
         self.tasks.path(gate).touch()
         self.assertEqual(self.recorded(result.id), ["terminated=False expired=True"])
 
+    @pytest.mark.nightly("long-celery")
     def test_only_terminate_stops_a_running_task(self):
         result = (self.tasks.steps.s(uuid()) | self.tasks.echo.s()).delay()
         self.reaches(running := result.parent, "STARTED")
@@ -308,13 +311,15 @@ class Aborts(Failures, Base):
         else:
             self.assertEqual((result.state, result.result), ("SUCCESS", [1, 2]))
 
+    @pytest.mark.nightly("long-celery")
     def test_a_late_rerun_keeps_the_result_of_the_replacement(self):
         self.race(["member", "last", "requeue", "rerun"])
 
+    @pytest.mark.nightly("long-celery")
     def test_the_progress_of_a_rerun_keeps_the_failure_of_the_replacement(self):
         self.race(["requeue", "member", "rerun"], failing="member")
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_every_order_of_a_rerun_and_a_replacement(self):
         for failing in "", "member", "last":
             steps = ["requeue", "rerun", "member"] + ["last"] * (failing != "member")
@@ -324,6 +329,7 @@ class Aborts(Failures, Base):
                     with self.subTest(order=order, failing=failing):
                         self.race(order, failing)
 
+    @pytest.mark.nightly("long-celery")
     def test_a_rerun_leaves_the_replacement_revocable(self):
         result = self.start(self.tasks.replace_and_rerun)
         self.reached(result, "requeue")
@@ -336,6 +342,7 @@ class Aborts(Failures, Base):
         result.revoke(terminate=True)
         self.assertEqual(self.recorded(result.id), ["terminated=True expired=False"])
 
+    @pytest.mark.nightly("long-celery")
     def test_a_revoked_task_is_not_rerun_after_its_replacement(self):
         result = self.start(self.tasks.replace_and_rerun)
         self.reached(result, "requeue")
@@ -344,6 +351,7 @@ class Aborts(Failures, Base):
         self.assertEqual(self.recorded(f"{result.id}-runs"), ["run"])
         self.assertEqual(result.state, "REVOKED")
 
+    @pytest.mark.nightly("long-celery")
     def test_a_manual_retry_keeps_the_result_of_the_replacement(self):
         result = self.start(self.tasks.replace_and_fail)
         self.reaches(result, "FAILURE")
@@ -355,7 +363,7 @@ class Aborts(Failures, Base):
         self.assertEqual(self.app.AsyncResult(result.id).result, [1, 2])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 class KeptBackend(Failures, Base):
     @classmethod
     def setUpClass(cls):
@@ -363,6 +371,7 @@ class KeptBackend(Failures, Base):
         cls.enterClassContext(mock.patch.dict(os.environ, KEPT_BACKEND=f"file://{cls.files}"))
         super().setUpClass()
 
+    @pytest.mark.slow
     def test_results_are_stored_there(self):
         result = chord(self.tasks.echo.s(n) for n in range(3))(self.tasks.echo.s())
         self.assertEqual(self.outcome(result), [0, 1, 2])

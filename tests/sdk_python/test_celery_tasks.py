@@ -18,6 +18,7 @@ from testkit import wait_until
 from testkit.celery import CeleryTest
 
 
+@pytest.mark.nightly("long-celery")
 class Tasks(CeleryTest):
     module = "celery_tasks_app"
     worker_arguments = ("-c", "1")
@@ -25,6 +26,7 @@ class Tasks(CeleryTest):
     def end_of(self, result):
         return self.ended(self.task_of(result)["id"])
 
+    @pytest.mark.quick
     def test_arguments_keep_their_types(self):
         now = datetime.datetime.now(datetime.UTC)
         value = [now, decimal.Decimal("1.10"), uuid.uuid4(), "é\0", 2**70, 0.1]
@@ -34,6 +36,7 @@ class Tasks(CeleryTest):
         for odd in float("nan"), "\ud800":
             self.assertEqual(self.tasks.show.delay(odd).get(60), repr(odd))
 
+    @pytest.mark.quick
     def test_a_task_sees_its_request_and_has_a_log(self):
         options = {"task_id": "order/7 é", "headers": {"tenant": "a"}, "priority": 9}
         seen = self.app.send_task(self.tasks.context.name, **options).get(60)
@@ -54,6 +57,7 @@ class Tasks(CeleryTest):
         self.assertEqual(self.tasks.records("by-hand"), ["ran"])
         self.assertIn("The field 'name' is unknown", run({"name": "by-hand"})["message"])
 
+    @pytest.mark.quick
     def test_a_task_waits_for_its_eta_and_expires(self):
         echo = self.tasks.echo
         self.assertEqual(self.task_of(echo.apply_async([1], countdown=3600))["state"], "delayed")
@@ -65,6 +69,7 @@ class Tasks(CeleryTest):
             with self.assertRaises(TaskRevokedError):
                 echo.apply_async([1], **options).get(60)
 
+    @pytest.mark.quick
     def test_a_retry_is_linked_and_calls_the_hooks(self):
         result = self.tasks.flaky.apply_async([1], headers={"tenant": "a"})
         self.assertEqual(result.get(60), [1, {"tenant": "a"}])
@@ -104,6 +109,7 @@ class Tasks(CeleryTest):
         self.assertEqual(self.tasks.rejected.delay(True).get(60), "redelivered")
         self.assertIn("busy", self.end_of(self.tasks.rejected.delay(False))["message"])
 
+    @pytest.mark.quick
     def test_the_soft_time_limit_interrupts(self):
         # Under load, the limit may come before the task's `try`.
         result = self.tasks.hang.apply_async(soft_time_limit=0.2)
@@ -128,14 +134,12 @@ class Tasks(CeleryTest):
         log = self.work / f"{uuid.uuid4()}.log"
         return self.start_worker(self, log, self.module, "-Q", queue, *arguments, **env)
 
-    @pytest.mark.slow
     def test_the_hard_time_limit_kills(self):
         result = self.tasks.hang.apply_async(time_limit=1)
         with self.assertRaises(TimeLimitExceeded):
             result.get(60)
         wait_until("the hook", 60, lambda: "timeout soft=False" in self.tasks.records(result.id))
 
-    @pytest.mark.slow
     def test_a_worker_has_its_queue_and_sends_its_signals_once(self):
         results = [
             self.tasks.show.apply_async([{index}], queue="other", serializer="pickle")
@@ -177,12 +181,10 @@ class Tasks(CeleryTest):
         for name in "link-0", "link-1", "chain", "errback", "member-0", "member-1":
             self.assertEqual(records(name), ["ran"], name)
 
-    @pytest.mark.slow
     def test_django_sentry_and_opentelemetry(self):
         self.start_worker(self, self.work / "log", "celery_django_app", "-c", "1", "--app=shop")
         self.execute(sys.executable, "-c", "import celery_django_app as app; app.check()")
 
-    @pytest.mark.slow
     def test_celery_worker_says_what_to_run(self):
         done = self.execute(sys.executable, "-m", "celery", "-A", self.module, "worker", status=1)
         self.assertIn("bessemer worker --celery", done.stderr)

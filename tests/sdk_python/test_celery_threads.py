@@ -32,6 +32,7 @@ class Threads(CeleryTest):
             log = self.log_of(self.task_of(result)["id"])
             self.assertEqual([one for one in results if one.id in log], [result])
 
+    @pytest.mark.nightly("long-celery")
     def test_time_limits_revoke_and_exit_affect_only_their_task(self):
         other, revoked = self.started(self.tasks.hold), self.started(self.tasks.hold)
         soft, hard = self.tasks.soft.delay(), self.tasks.hard.delay()

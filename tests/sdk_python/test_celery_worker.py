@@ -166,6 +166,7 @@ def periodic(sender, **_):
 """
 
 
+@pytest.mark.nightly("long-celery")
 class CeleryWorker(WorkerTest):
     def setUp(self) -> None:
         super().setUp()
@@ -191,7 +192,6 @@ class CeleryWorker(WorkerTest):
         listed = self.ok(self.call("GET", f"{self.v1}/schedules"))["schedules"]
         return {one["name"]: one for one in listed if one["state"] == "active"}
 
-    @pytest.mark.slow
     def test_300_tasks_are_registered_with_their_settings(self) -> None:
         (self.work / "shop").mkdir()
         (self.work / "shop/__init__.py").touch()
@@ -216,7 +216,6 @@ class CeleryWorker(WorkerTest):
         self.assertEqual(worker.stop(), 0)
         self.assertTrue((self.work / "worker_shutdown").exists())
 
-    @pytest.mark.slow
     def test_worker_shutdown_is_sent_after_a_stop_while_the_only_process_restarts(self) -> None:
         self.write(SLOW_RESTART)
         worker = self.start("-A", "shop", "--max-tasks-per-child=1").ready()
@@ -229,6 +228,7 @@ class CeleryWorker(WorkerTest):
         self.assertEqual(worker.process.wait(60), 0)
         self.assertTrue((self.work / "worker_shutdown").exists())
 
+    @pytest.mark.quick
     def test_everything_unsupported_is_named_and_nothing_is_registered(self) -> None:
         self.write(UNSUPPORTED)
         text = self.refusal("-A shop --beat")
@@ -242,7 +242,6 @@ class CeleryWorker(WorkerTest):
         self.assertIn("--celery", self.refusal("tasks -Q mail"))
         self.assertEqual(self.ok(self.call("GET", f"{self.v1}/codes"))["codes"], [])
 
-    @pytest.mark.slow
     def test_the_applications_own_flags_have_their_defaults(self) -> None:
         self.write(USER_OPTIONS)
         self.assertIn("Missing option '--zone'", self.refusal("-A shop"))
@@ -258,12 +257,10 @@ class CeleryWorker(WorkerTest):
             self.assertIn("Celery's --logfile (-f)", self.refusal(f"-A shop -f {name}"))
         self.assertIn("bessemer init", self.refusal("-A shop -f missing.toml"))
 
-    @pytest.mark.slow
     def test_a_worker_refuses_the_broker_of_a_test_suite(self) -> None:
         self.write('app.conf.broker_url = "memory://"')
         self.assertIn("memory:// keeps tasks in the process", self.refusal("-A shop"))
 
-    @pytest.mark.slow
     def test_a_wrong_application_is_explained(self) -> None:
         self.write('plain = Celery()\napp.conf.beat_schedule["a"] = dict(task="ad", schedule=60)')
         self.assertIn("bessemer.celery.install(app)", self.refusal("-A shop:plain"))
@@ -272,7 +269,6 @@ class CeleryWorker(WorkerTest):
         (self.work / "shop.py").write_text(f"import celery; celery.VERSION = (5, 2, 7){APP}")
         self.assertIn("5.6", self.refusal("-A shop"))
 
-    @pytest.mark.slow
     def test_startup_signals_identify_the_process_and_need_a_parent_to_change_queues(self) -> None:
         self.write(STARTUP)
         refused = self.start("-A", "shop", "-Psolo")
@@ -282,7 +278,6 @@ class CeleryWorker(WorkerTest):
         names = sorted(path.name for path in self.work.glob("celery-worker-*"))
         self.assertEqual(names, ["celery-worker-0", "celery-worker-1"])
 
-    @pytest.mark.slow
     def test_control_inspects_revokes_and_purges(self) -> None:
         self.write()
         worker = self.start("-A", "shop:app", "-n", "w1@%h").ready()
@@ -308,7 +303,6 @@ class CeleryWorker(WorkerTest):
         self.assertEqual(self.ended(last)["state"], "error")
         self.celery("status", status=69)
 
-    @pytest.mark.slow
     def test_beat_follows_the_entries_of_each_application(self) -> None:
         self.write(YEARLY + DAILY)
         self.write(YEARLY, "blog")
@@ -334,7 +328,6 @@ class CeleryWorker(WorkerTest):
         self.bessemer("schedule", "run", "beat.shop.leap")
         mail.prints("recorded leap mail").prints("'tenant': 7")
 
-    @pytest.mark.slow
     def test_applications_with_the_same_tasks_start_at_once(self) -> None:
         library = "for number in range(100): app.task(name=f'library.{number}')(add.run)"
         names = "shop", "blog", "wiki"
@@ -352,7 +345,7 @@ class CeleryWorker(WorkerTest):
         sums = "[app.send_task('library.7', (1, 2), queue=name).get(120) for name in {}]"
         self.assertEqual(self.evaluate(sums.format(names)), [3, 3, 3])
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_an_application_waits_for_a_slow_registration(self) -> None:
         library = "for number in range(900): app.task(name=f'library.{number}')(add.run)"
         for name in "shop", "blog":
@@ -373,7 +366,6 @@ class CeleryWorker(WorkerTest):
         sums = "[add.apply_async((1, 2), queue=name).get(120) for name in app.conf.task_queues]"
         self.assertEqual(self.evaluate(sums), [3] * 17)
 
-    @pytest.mark.slow
     def test_celery_beat_runs_unchanged(self) -> None:
         self.write("app.add_periodic_task(0.2, record.s('tick'))")
         worker = self.start("-A", "shop").ready()
@@ -383,6 +375,7 @@ class CeleryWorker(WorkerTest):
         self.addCleanup(beat.kill)
         worker.prints("recorded tick celery", 2)
 
+    @pytest.mark.quick
     def test_a_crontab_runs_when_celery_would_run_it(self) -> None:
         choices = [
             ["0", "*/25", "50-10/7", [5, 6, 7]],

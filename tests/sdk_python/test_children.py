@@ -211,6 +211,7 @@ class PythonChildren(ChildrenTest):
         self.check_sdk(sys.executable, "-c", PYTHON_CLIENT)
 
 
+@pytest.mark.nightly("long-sdks")
 class NodeChildren(ChildrenTest):
     def test_keys_waits_and_unregistered_functions(self) -> None:
         self.use_node()
@@ -218,7 +219,7 @@ class NodeChildren(ChildrenTest):
         self.check_sdk("node", "--input-type=module", "-e", NODE_CLIENT)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class OtherPaths(ChildrenTest):
     def test_an_outbox_row_waits_for_its_function_and_keeps_its_writers_key(self) -> None:
         (self.work / "tasks.py").write_text(PYTHON + OUTBOX)
@@ -238,6 +239,7 @@ class OtherPaths(ChildrenTest):
         for task in self.completed(3, "key=acme&code=leaf"):
             self.assertEqual(self.result(task["id"])["result"], "acme")
 
+    @pytest.mark.slow
     def test_a_wait_that_an_older_sdk_has_begun_keeps_its_children(self) -> None:
         """The SDK of 0.5.0 named the members by position. This attempt ended after the first."""
         begin = """

@@ -140,7 +140,7 @@ class OnWorker(Everywhere):
         self.assertIn("[bessemer] The task timed out", self.output("task", "logs", task))
         self.assert_undisturbed(other)
 
-    @pytest.mark.nightly
+    @pytest.mark.nightly("long-python")
     def test_a_task_that_does_not_stop_ends_with_its_process(self):
         self.assert_ends_only_with_its_process("block")
 
@@ -162,6 +162,7 @@ class Bursts:
 class Threads(Bursts, OnWorker, ConcurrentTest):
     module = "threaded"
 
+    @pytest.mark.nightly("long-sdks")
     def test_limits_count_tasks_and_demand_counts_slots(self):
         tasks = [self.started(key="a"), self.started(key="a")]
         limited = self.job(key="a")
@@ -172,6 +173,7 @@ class Threads(Bursts, OnWorker, ConcurrentTest):
         for task in *tasks, limited, ninth:
             self.assert_undisturbed(task)
 
+    @pytest.mark.nightly("long-sdks")
     def test_explain_says_why_free_threads_do_not_take_a_task(self):
         other, alone = self.started(), self.submit("alone")
         hint = "free threads take only tasks that can share a process"
@@ -182,22 +184,24 @@ class Threads(Bursts, OnWorker, ConcurrentTest):
     def test_a_busy_thread_is_interrupted(self):
         self.assert_cancels("spin")
 
+    @pytest.mark.nightly("long-sdks")
     def test_sys_exit_fails_only_its_task(self):
         other = self.started()
         self.assertIn("SystemExit: 3", self.ended(self.job("exit"))["message"])
         self.assert_undisturbed(other)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-sdks")
     def test_a_task_has_not_stopped_while_its_child_process_runs(self):
         self.assert_ends_only_with_its_process("child")
 
+    @pytest.mark.nightly("long-sdks")
     def test_too_many_threads_are_refused(self):
         arguments = "worker", "-c5", "--threads=1000"
         refused = self.owner.bessemer(*arguments, token=self.owner.worker_token, status=2)
         self.assertIn("4000 in all, not 5 x 1000", refused.stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class ThreadLimit(ConcurrentTest):
     module = "threaded"
 
@@ -210,12 +214,12 @@ class ThreadLimit(ConcurrentTest):
         self.assert_undisturbed(task)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Asyncio(OnWorker, ConcurrentTest):
     module = "awaiting"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Node(Bursts, OnWorker, ConcurrentTest):
     module = "jobs.mjs"
 
@@ -226,22 +230,22 @@ class Node(Bursts, OnWorker, ConcurrentTest):
         self.assertNotEqual(self.result(self.job())["pid"], self.pid(other))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class DeployedThreads(Everywhere, ConcurrentTest):
     module, is_deployed = "threaded", True
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class DeployedAsyncio(Everywhere, ConcurrentTest):
     module, is_deployed = "awaiting", True
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class DeployedNode(Everywhere, ConcurrentTest):
     module, is_deployed = "jobs.mjs", True
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Integrations(ConcurrentTest):
     def install(self):
         shutil.copy(HERE / "frameworks_app/observed.py", self.work)

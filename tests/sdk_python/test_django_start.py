@@ -64,19 +64,19 @@ def test_the_variable_selects_the_settings(tmp_path):
     assert describe(tmp_path, "jobs", more=more, DJANGO_SETTINGS_MODULE="settings") == "sell-unset"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 def test_a_manage_py_that_does_not_start_django_is_refused(tmp_path):
     assert "execute_from_command_line" in describe(tmp_path, "jobs", more="return", status=1)
     assert "no .env" in describe(tmp_path, "jobs", more='sys.exit("no .env")', status=1)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 def test_a_module_that_sets_django_up_comes_first(tmp_path):
     assert describe(tmp_path, "jobs", "boot.py", more="return") == "sell-anvils"
     assert describe(tmp_path, "jobs", "boot.py") == "sell-anvils"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 def test_modules_may_be_listed_before_the_setup(tmp_path):
     found = describe(tmp_path, "environment", "bessemer.django.setup", "jobs")
     assert found == "sell-anvils"
@@ -88,6 +88,7 @@ class OnAWorker(WorkerTest):
         super().setUp()
         self.environment["PATH"] = f"{os.path.dirname(sys.executable)}:{self.environment['PATH']}"
 
+    @pytest.mark.nightly("long-celery")
     def test_a_module_prepares_django(self):
         write_files(self.work, FILES)
         self.start("boot", "--app=shop").ready()

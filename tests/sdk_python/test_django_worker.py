@@ -80,7 +80,7 @@ for result in map(default_task_backend.get_result, {ids}):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 @pytest.mark.online
 class DjangoWorker(ClusterTest):
     def setUp(self):

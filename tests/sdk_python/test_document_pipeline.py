@@ -114,7 +114,7 @@ def paragraphs(title):
     return [f"{sentence(title, part)} More follows." for part in range(PARTS)]
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("document-pipeline")
 class Faults(WorkerTest):
     @classmethod
     def launch(cls, owner):

@@ -143,6 +143,7 @@ class Stops(IncidentTest):
         self.assertEqual((self.ended(task)["state"], worker.process.wait(60)), ("complete", 0))
         self.assert_ran_once("a")
 
+    @pytest.mark.nightly("long-sdks")
     def test_the_sigterm_listeners_of_node_run_after_the_task_and_at_a_timeout(self):
         self.use_node()
         worker = self.start("tasks.mjs").ready()
@@ -155,6 +156,7 @@ class Stops(IncidentTest):
         self.assertEqual((self.ended(task)["state"], worker.process.wait(60)), ("complete", 0))
         self.assertEqual(self.ledger(), ["flushed", "start a", "end a", "flushed"])
 
+    @pytest.mark.nightly("long-sdks")
     def test_a_command_that_dies_of_its_runners_sigterm_runs_again(self):
         token = self.work / "token"
         token.touch(0o600)
@@ -180,6 +182,7 @@ class Deploys(IncidentTest):
         self.assertEqual(self.ended(retry["id"])["state"], "complete")
         self.assert_ran_once("charge", "ship")
 
+    @pytest.mark.nightly("long-sdks")
     def test_a_celery_task_waits_for_the_worker_that_registers_it(self):
         self.python("import shop; shop.job.delay('a')")
         (item,) = self.ok(self.call("GET", f"{self.v1}/attention"))["items"]
@@ -188,6 +191,7 @@ class Deploys(IncidentTest):
         self.start("--celery", "shop:app")
         self.assert_ran_once("a")
 
+    @pytest.mark.nightly("long-sdks")
     def test_a_submit_by_name_accepts_an_unknown_function_only_if_it_is_told_to(self):
         plain = "bessemer.function('plain').options(idempotency_key='k')"
         submit = f"import bessemer; {plain}.submit('python')"
@@ -292,7 +296,7 @@ class SilentNode(IncidentTest):
         self.assert_ran_once("a", "python", "node")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class StopDuringAnOutage(IncidentTest):
     def test_the_worker_names_a_result_that_it_could_not_deliver_and_stays_listed(self):
         worker = self.start("--celery", "shop:app", "--drain-secs", "1").ready()

@@ -57,6 +57,7 @@ def test_plain_rows_are_checked_in_one_pass_and_a_problem_keeps_its_path() -> No
     assert _values.find_problem([deep], 0)
 
 
+@pytest.mark.nightly("long-sdks")
 class LargeValues(WorkerTest):
     def test_they_pass_a_worker_alone_and_in_threads(self) -> None:
         (self.work / "tasks.py").write_text(APPLICATION)

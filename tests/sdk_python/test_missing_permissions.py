@@ -2,6 +2,8 @@
 
 import sys
 
+import pytest
+
 import bessemer
 from worker_command_support import WorkerTest
 
@@ -26,6 +28,7 @@ export const caller = task("caller", { retries: 3, retryDelayMs: 0 }, () =>
 """
 
 
+@pytest.mark.nightly("long-sdks")
 class MissingPermissions(WorkerTest):
     def client(self, *options: str) -> bessemer.Client:
         token = self.create_token(*options)["token"]

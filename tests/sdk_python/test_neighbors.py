@@ -103,36 +103,38 @@ class Background:
         self.assert_keeps_its_lines("alone")
 
 
+@pytest.mark.slow
 class Python(Neighbors, Background, WorkerTest):
     pass
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class PythonCommand(Neighbors, Background, WorkerTest):
     arguments = ("--", sys.executable, "main.py")
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class PythonPreloaded(Neighbors, Background, WorkerTest):
     arguments = ("--preload",)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Node(Neighbors, Background, WorkerTest):
     module = "jobs.mjs"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
+@pytest.mark.rust_examples
 class Rust(Neighbors, WorkerTest):
     def launch_application(self) -> None:
         self.start("--app", "shop", "--", str(example("test_app")), "neighbors").ready()
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class DeployedPython(Neighbors, Background, WorkerTest):
     arguments = None
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class DeployedNode(Neighbors, Background, WorkerTest):
     module, arguments = "jobs.mjs", None

@@ -37,6 +37,7 @@ export const direct = named("direct");
 """
 
 
+@pytest.mark.nightly("long-sdks")
 class Loading(WorkerTest):
     def setUp(self) -> None:
         super().setUp()
@@ -51,6 +52,7 @@ class Loading(WorkerTest):
     def run_task(self, code: str, *args: object) -> Any:
         return self.result(self.submit(code, *args))
 
+    @pytest.mark.quick
     def test_nested_tasks_beside_a_module_without_any_and_a_preload_that_prints(self) -> None:
         self.write({"jobs.mjs": IMPORT + NESTED, "types.mjs": "", "tracing.cjs": TRACING})
         self.start("jobs.mjs", "types.mjs", NODE_OPTIONS="--require ./tracing.cjs").ready()
@@ -58,7 +60,6 @@ class Loading(WorkerTest):
         tasks = [self.submit(name) for name in names]
         self.assertEqual([self.result(task) for task in tasks], names)
 
-    @pytest.mark.slow
     def test_a_require_hook_compiles_typescript(self) -> None:
         twice = 'exports.twice = task("twice", (n: number) => require("./util").factor * n);'
         self.write(
@@ -72,7 +73,6 @@ class Loading(WorkerTest):
         self.start("src/mail.tsx", "src/tasks.ts", NODE_OPTIONS="--require ./hook.cjs").ready()
         self.assertEqual([self.run_task("twice", 4), self.run_task("mail", 1)], [8, 1])
 
-    @pytest.mark.slow
     def test_folders_with_the_sdk_of_their_workspace_member(self) -> None:
         self.write(
             {
@@ -85,7 +85,6 @@ class Loading(WorkerTest):
         self.start("apps/worker/jobs", "apps/worker/mail/").ready()
         self.assertEqual([self.run_task("one"), self.run_task("two")], [1, 2])
 
-    @pytest.mark.slow
     def test_an_error_names_what_is_not_a_module(self) -> None:
         self.write({"jobs.rb": "", "mail.tsx": "export const mail = <p />;"})
         shutil.copy("/bin/true", self.work / "server")
@@ -99,7 +98,6 @@ class Loading(WorkerTest):
             refused = self.bessemer("worker", module, token=self.worker_token, status=2)
             self.assertIn(message, refused.stderr)
 
-    @pytest.mark.slow
     def test_reload_follows_imports_out_of_the_directory(self) -> None:
         values = {
             "packages/value/value.js": "module.exports = 1;",

@@ -56,7 +56,7 @@ with engine.begin() as connection:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 class NodeOutbox(WorkerTest):
     @classmethod
     def setUpClass(cls) -> None:
@@ -111,6 +111,7 @@ class NodeOutbox(WorkerTest):
         self.put_code("echo", "true")
         self.execute("node", "cluster.test.mjs")
 
+    @pytest.mark.slow
     def test_a_worker_sends_each_commit_once_through_kills_and_an_outage(self) -> None:
         self.start("app.mjs").ready()
         self.produce(1, 12, "kill")
@@ -168,6 +169,7 @@ class NodeOutbox(WorkerTest):
         self.assertEqual(self.attention(), [])
         self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]), 1)
 
+    @pytest.mark.slow
     def test_each_sdk_sends_the_rows_of_the_other(self) -> None:
         self.put_code("echo", "true", pool="none")
         self.put_code("collect", "true")

@@ -58,16 +58,16 @@ class ProcessTest(WorkerTest):
         worker.prints("child ", times=3)
 
 
+@pytest.mark.nightly("long-sdks")
 class Loader(ProcessTest):
+    @pytest.mark.quick
     def test_a_callback_acts_for_the_task_that_runs_alone(self) -> None:
         self.start("tasks.mjs").ready()
         self.check_alone()
 
-    @pytest.mark.slow
     def test_concurrent_tasks_have_their_own_logs_and_share_the_workers_token(self) -> None:
         self.check_concurrent(self.start("tasks.mjs", "--threads=4").ready())
 
-    @pytest.mark.slow
     def test_a_request_outlasts_its_task(self) -> None:
         worker = self.start("tasks.mjs").ready()
         self.run_task("batches")
@@ -76,7 +76,6 @@ class Loader(ProcessTest):
         self.run_task("hurries")
         self.assertEqual(self.run_task("hurried"), 200)
 
-    @pytest.mark.slow
     def test_a_task_that_runs_alone_cleans_up_before_its_process_stops(self) -> None:
         worker = self.start("tasks.mjs").ready()
         task = self.submit("waits", 0)
@@ -88,7 +87,6 @@ class Loader(ProcessTest):
         self.assertIn("timed out\ngot SIGTERM\n", self.time_out("listens"))
         self.assertNotIn("cleaned up", self.time_out("waits", 20_000))
 
-    @pytest.mark.slow
     def test_the_worker_says_why_an_idle_process_has_ended(self) -> None:
         for threads in (1, 4):
             worker = self.start("tasks.mjs", f"--threads={threads}").ready()
@@ -102,7 +100,7 @@ class Loader(ProcessTest):
             self.assertEqual(worker.output().count("has ended between"), 2)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Serve(ProcessTest):
     def test_a_callback_acts_for_the_task_that_runs_alone(self) -> None:
         self.start("--", "node", "main.mjs").ready()
@@ -112,7 +110,7 @@ class Serve(ProcessTest):
         self.check_concurrent(self.start("--threads=4", "--", "node", "main.mjs").ready())
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Deployed(ProcessTest):
     config = {"runner_slots": 1}
 

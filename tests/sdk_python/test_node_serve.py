@@ -56,10 +56,12 @@ class ServeTest(WorkerTest):
             self.assertEqual([step["name"] for step in steps], [name])
 
 
+@pytest.mark.nightly("long-sdks")
 class UnderWorker(ServeTest):
     def serve(self) -> Worker:
         return self.start("--", "node", "main.mjs").ready()
 
+    @pytest.mark.quick
     def test_it_announces_and_runs_functions_and_defers_sigterm(self) -> None:
         worker = self.serve()
         code = self.code("look")
@@ -81,7 +83,6 @@ class UnderWorker(ServeTest):
         self.assertEqual(worker.process.wait(60), 0)
         self.assertEqual(self.events(), ["released gate", "SIGTERM", f"closed {facts['pid']}"])
 
-    @pytest.mark.slow
     def test_the_process_survives_a_timeout_a_cancellation_and_a_handled_error(self) -> None:
         worker = self.serve()
         pid = self.run_task("forget")
@@ -92,7 +93,6 @@ class UnderWorker(ServeTest):
         self.assertEqual(self.run_task("parent")[0]["pid"], pid)
         self.assertEqual(self.events(), ["uncaught forgotten", "released a", "released b"])
 
-    @pytest.mark.slow
     def test_its_signal_drains_the_process_which_is_replaced(self) -> None:
         worker = self.serve()
         task = self.submit("hold", "gate")
@@ -104,7 +104,6 @@ class UnderWorker(ServeTest):
         wait_until("main continues", 60, lambda: f"closed {pid}" in self.events())
         self.assertEqual(self.events(), ["released gate", f"closed {pid}"])
 
-    @pytest.mark.slow
     def test_a_blocked_event_loop_logs_its_stack_and_is_stopped(self) -> None:
         main = self.work / "main.mjs"
         # A blocked process cannot run this listener, so it would only be killed after 30 seconds.
@@ -115,7 +114,6 @@ class UnderWorker(ServeTest):
         self.assertIn("at spinning", self.output("task", "logs", task))
         self.assertEqual(self.run_task("look")["starts"], 1)
 
-    @pytest.mark.slow
     def test_as_a_module_it_says_how_to_start_it(self) -> None:
         (self.work / "bare.mjs").write_text(
             'import { serve, task } from "bessemer"; await serve([task("one", () => 1)]);'
@@ -124,7 +122,7 @@ class UnderWorker(ServeTest):
         self.assertIn("`bessemer worker -- node FILE`", refused.stderr)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Attached(ServeTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:
@@ -182,7 +180,7 @@ class Attached(ServeTest):
             self.assertRegex(self.events()[-1], message)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Example(ProjectTest):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:

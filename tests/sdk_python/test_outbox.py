@@ -345,6 +345,7 @@ class OnPostgres(OnEachDatabase, WithTable):
         return self.server.url(self.drivers[is_async])
 
 
+@pytest.mark.nightly("long-celery")
 class OnPgBouncer(OnPostgres):
     drivers = "psycopg", "psycopg_async"
     # As any application needs with a PgBouncer before 1.21.

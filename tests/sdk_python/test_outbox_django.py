@@ -49,26 +49,25 @@ class AppTest(OutboxTest):
         self.python("-m", "unittest", "check_django", **env)
 
 
+@pytest.mark.nightly("long-celery")
 class Django(AppTest):
+    @pytest.mark.quick
     def test_sqlite(self):
         self.check_django()
 
-    @pytest.mark.slow
     def test_postgres(self):
         url = self.enterContext(Postgres()).url()
         self.check_django(OUTBOX_DATABASE=url, OUTBOX_HAS_SCHEMAS="1")
 
-    @pytest.mark.slow
     def test_pgbouncer(self):
         bouncer = self.enterContext(PgBouncer(self.enterContext(Postgres())))
         self.check_django(OUTBOX_DATABASE=bouncer.url())
 
-    @pytest.mark.slow
     def test_mariadb(self):
         self.check_django(OUTBOX_DATABASE=self.enterContext(MariaDb()).url())
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 class Sweepers(AppTest):
     """Each kind of worker sends a row that was left behind, and so does each command."""
 
@@ -98,6 +97,7 @@ class Sweepers(AppTest):
         wait_until("the row is sent", 60, lambda: not outbox.status().waiting)
         self.assertEqual([task["code"] for task in submitted()].count("job"), 1)
 
+    @pytest.mark.slow
     def test_a_django_worker(self):
         self.migrate()
         self.worker()

@@ -6,8 +6,12 @@
 import json
 from typing import Any
 
+import pytest
+
 import test_rust_serve as rust
 from testkit import wait_until
+
+pytestmark = pytest.mark.rust_examples
 
 
 class LongJobs(rust.RustWorkerTest):

@@ -29,6 +29,8 @@ from testkit import (
 )
 from worker_command_support import Worker, WorkerTest
 
+pytestmark = pytest.mark.rust_examples
+
 PYTHON = """
 import bessemer
 
@@ -102,7 +104,9 @@ class RustWorkerTest(Program, WorkerTest):
         return self.result(response["ids"][0])
 
 
+@pytest.mark.nightly("long-sdks")
 class Serving(RustWorkerTest):
+    @pytest.mark.quick
     def test_python_calls_rust_and_rust_follows_its_own_tasks(self) -> None:
         # Its function is not registered yet, so the task waits.
         early = self.execute(example("test_app"), "keyed").stdout.strip()
@@ -157,13 +161,11 @@ class Serving(RustWorkerTest):
             self.assertIn(message, task["error"]["message"])
         self.assertRegex(task["error"]["traceback"], r"at crates/client/examples/test_app.rs:\d+")
 
-    @pytest.mark.slow
     def test_rust_calls_python(self) -> None:
         (self.work / "tasks.py").write_text(PYTHON)
         self.start("tasks").ready()
         self.execute(example("test_app"), "python")
 
-    @pytest.mark.slow
     def test_every_setting_is_registered(self) -> None:
         self.serve()
         expected = {
@@ -186,7 +188,6 @@ class Serving(RustWorkerTest):
         for key in bessemer._settings.SETTING_KINDS.keys() - ignored:
             self.assertIn(f"    .{key}(", source, "the Rust client lacks a setting of the SDKs")
 
-    @pytest.mark.slow
     def test_other_submitters_send_the_only_argument(self) -> None:
         self.serve()
         self.assertEqual(self.run_payload("pair", b"5"), 105)
@@ -210,7 +211,6 @@ class Serving(RustWorkerTest):
         self.assertRegex(self.logs(task["id"]), r"(?s)failed: Panic: .*failed: InvalidArguments")
         self.assertEqual(len({(self.work / f"consumed-{n}").read_text() for n in (1, 2)}), 2)
 
-    @pytest.mark.slow
     def test_a_stopped_task_is_answered_after_it_has_stopped(self) -> None:
         self.serve()
         kept, cancelled = self.hold("hold", "kept"), self.hold("hold", "cancelled")
@@ -258,7 +258,6 @@ class Serving(RustWorkerTest):
             self.assertRegex(task["message"], f"StepError: .*{reason}")
             self.assertTrue(task["no_retry"])
 
-    @pytest.mark.slow
     def test_sigterm_and_the_shutdown_future_let_a_task_finish(self) -> None:
         self.serve()
         pid, handle = self.function("nothing").invoke(), self.hold("hold", "gate")
@@ -270,7 +269,6 @@ class Serving(RustWorkerTest):
         self.assertEqual((handle.result(60), len(handle.status()["attempts"])), (pid, 1))
         wait_until("serve returns", 60, (self.work / f"returned-{pid}").exists)
 
-    @pytest.mark.slow
     def test_the_axum_example_shares_its_state(self) -> None:
         shop, address = example("axum_shop"), f"127.0.0.1:{free_ports(1)}"
         self.start("--app", "shop", "--", str(shop), "jobs").ready()
@@ -282,7 +280,6 @@ class Serving(RustWorkerTest):
             self.assertRegex(response.read().decode(), "Paid 1350 cents with payment-[0-9a-f]{32}")
         self.assertIn("charging the customer total_cents=1350", self.logs(task))
 
-    @pytest.mark.slow
     def test_it_conforms_to_the_protocol(self) -> None:
         check = ROOT / "tests/conformance/check.py"
         env = {"BESSEMER_BINARY": binary()}
@@ -312,7 +309,7 @@ class Failover(RustWorkerTest):
         self.assertEqual(len({self.result(task) for task in submitter.output().split()}), 2)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Attached(Program):
     @classmethod
     def launch(cls, owner: ClusterTest) -> list[Node]:

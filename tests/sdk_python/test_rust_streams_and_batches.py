@@ -14,6 +14,8 @@ import pytest
 import test_rust_serve as rust
 from testkit import ClusterTest, Node, spawn, wait_until
 
+pytestmark = pytest.mark.rust_examples
+
 WRITER_EVENTS = """\
 Item { value: "Title", step: Some("title") }
 Item { value: ": ", step: Some("title") }
@@ -89,7 +91,7 @@ class Batches(rust.RustWorkerTest):
         self.assertRegex(self.logs(task["id"]), expected)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class LargeSteps(rust.RustWorkerTest):
     def test_a_journal_of_many_pages_is_read_in_any_order(self) -> None:
         self.serve()

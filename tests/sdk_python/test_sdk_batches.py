@@ -79,7 +79,7 @@ class OnWorker(Everywhere, BatchTest):
         self.assertEqual(results, [Decimal(2), Decimal(4), Decimal(6)])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Deployed(Everywhere, BatchTest):
     install = "deploy"
 
@@ -89,12 +89,12 @@ class Deployed(Everywhere, BatchTest):
         self.assertIsInstance(crashed, bessemer.TaskFailed)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Served(Everywhere, BatchTest):
     install = "serve"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Releases(BatchTest):
     manifest = ""
 

@@ -76,6 +76,7 @@ class Functions(SdkTest):
         with mock.patch("bessemer._wait.POLL_SECONDS_MAX", 0):
             self.assertEqual(notify.invoke(8), "notified 8")
 
+    @pytest.mark.nightly("long-sdks")
     def test_results_and_cancellation_follow_retries(self):
         self.upload(flaky, thumbnail)
         handle = flaky.submit(after=0)
@@ -112,6 +113,7 @@ class Functions(SdkTest):
         large.cancel()
         self.assertRaises(bessemer.GroupFailed, large.result)
 
+    @pytest.mark.nightly("long-sdks")
     def test_a_parent_that_runs_twice_creates_one_group(self):
         self.upload(parent, thumbnail, publish)
         for padding in 0, 60_000:  # One request, and several.
@@ -135,6 +137,7 @@ class Functions(SdkTest):
         bodies = [message.body for message in bessemer.Queue("forwarded").reserve(9)]
         self.assertEqual(bodies, [{"a": 1}, "\uffff"])
 
+    @pytest.mark.nightly("long-sdks")
     def test_threads_forks_and_event_loops_get_their_own_responses(self):
         self.upload(echo)
 
@@ -160,6 +163,7 @@ class Functions(SdkTest):
         for _ in range(2):
             self.assertEqual(asyncio.run(gather()), list(range(40)))
 
+    @pytest.mark.nightly("long-sdks")
     def test_a_split_batch_can_be_finished(self):
         self.put_code("echo", "true")
         calls = [*(echo.call("x" * 60_000) for _ in range(5)), bessemer.function("by_name").call()]

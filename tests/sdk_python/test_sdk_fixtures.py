@@ -73,7 +73,7 @@ def test_a_worker_has_the_environment_of_its_test(tmp_path):
     assert "2 passed" in run_pytest(tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-celery")
 @pytest.mark.online
 def test_the_django_example():
     assert "2 passed" in run_pytest(ROOT / "examples/django")

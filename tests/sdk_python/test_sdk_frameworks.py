@@ -43,6 +43,7 @@ class Frameworks(ProjectTest):
         checks = ["check_django.Cluster", "check_observed.Cluster"]
         self.execute(sys.executable, "-m", "unittest", *checks)
 
+    @pytest.mark.nightly("long-celery")
     def test_deploy(self):
         write_files(self.work, {"bessemer.app.toml": MANIFEST})
         self.bessemer("deploy")

@@ -120,13 +120,13 @@ class SharedLimits(WorkerTest):
         self.check_backoff()
         self.execute("node", "client.mjs")
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-sdks")
     def test_node_serve(self) -> None:
         self.use_node()
         self.start("--", "node", "main.mjs").ready()
         self.check_registration()
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-sdks")
     def test_python_serve(self) -> None:
         self.start("--", sys.executable, "tasks.py").ready()
         self.check_registration()

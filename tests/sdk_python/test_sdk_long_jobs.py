@@ -89,9 +89,11 @@ class OnWorker(Everywhere, LongJobTest):
         self.assertEqual(bessemer.Schedule("yearly").status()["task"]["cost"], 5)
 
 
+@pytest.mark.nightly("long-sdks")
 class Served(Everywhere, LongJobTest):
     install = "serve"
 
 
+@pytest.mark.nightly("long-sdks")
 class Deployed(Everywhere, LongJobTest):
     install = "deploy"

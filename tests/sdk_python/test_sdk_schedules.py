@@ -55,6 +55,7 @@ async function run(year) {
 """
 
 
+@pytest.mark.nightly("long-sdks")
 class Repeating(WorkerTest):
     def setUp(self):
         super().setUp()
@@ -110,7 +111,7 @@ class Repeating(WorkerTest):
         self.assertEqual([ids.index(id) for id in ids], [0, 0, 2, 3])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class AtImport(WorkerTest):
     def check(self, *arguments):
         self.start("--app=shop", *arguments).ready()
@@ -125,6 +126,7 @@ class AtImport(WorkerTest):
         self.use_node()
         (self.work / "tasks.mjs").write_text(NODE)
 
+    @pytest.mark.slow
     def test_python_module(self):
         (self.work / "tasks.py").write_text(PYTHON)
         self.check("tasks")

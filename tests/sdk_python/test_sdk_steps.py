@@ -124,6 +124,7 @@ class Everywhere:
         self.assert_misuse(self.function("threading_without_context").submit(), "copy_context")
 
 
+@pytest.mark.nightly("long-sdks")
 class Deployed(Everywhere, StepTest):
     def install(self):
         self.write_manifest('[queues.orders.worker]\ncode = "holding"\n')
@@ -168,7 +169,6 @@ class Deployed(Everywhere, StepTest):
         handle.signal("approved", "x" * (2**20 - 2))
         self.assertEqual(handle.result(60), [1, 2**20 - 2])
 
-    @pytest.mark.slow
     def test_a_journal_has_pages_and_a_size_limit(self):
         handle = self.suspended(self.function("hoarding").submit(20))
         handle.signal("approved", "yes")
@@ -176,7 +176,7 @@ class Deployed(Everywhere, StepTest):
         self.assert_misuse(self.function("hoarding").submit(40), "Cannot save '3[12]'")
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class DeployedConcurrently(Everywhere, StepTest):
     def install(self):
         self.write_manifest("[defaults]\ninstance_concurrency = 4\n")
@@ -205,7 +205,7 @@ class OnWorker(Everywhere, StepTest):
         self.assertEqual(again.result(60), ["done"])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Lifecycle(StepTest):
     def test_a_step_that_a_watched_deploy_renames_runs_again(self):
         output, command = self.tmp / "watch.log", [binary(), "deploy", "--watch"]
@@ -256,7 +256,7 @@ class Failover(StepTest):
         self.assertLessEqual(len(keys), attempts)
 
 
-@pytest.mark.nightly
+@pytest.mark.nightly("long-python")
 class ManyParents(StepTest):
     def test_1000_parents_finish_on_one_slot(self):
         self.bessemer("deploy")

@@ -122,17 +122,17 @@ class OnWorker(Everywhere, StreamTest):
         self.assertEqual((brief(events), events[-1].state), (["a", "b", "end"], "cancelled"))
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Deployed(Everywhere, StreamTest):
     install = "deploy"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Served(Everywhere, StreamTest):
     install = "serve"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class OtherPrograms(StreamTest):
     def test_one_process_of_a_script_emits_until_it_exits(self) -> None:
         (self.work / "script.py").write_text(SCRIPT)

@@ -84,6 +84,7 @@ def test_the_runner_embeds_every_file_of_the_runtime():
     assert [path.name for path in RUNTIME.glob("*.py") if f'"{path.name}"' not in listed] == []
 
 
+@pytest.mark.nightly("long-sdks")
 class Serve(WorkerTest):
     def setUp(self):
         super().setUp()
@@ -102,6 +103,7 @@ class Serve(WorkerTest):
         worker.prints(f"{task} cancelled")
         return task
 
+    @pytest.mark.quick
     def test_injected_functions_run_on_the_calling_thread(self):
         worker = self.serve("main.py", "blocking")
         task = self.submit("welcome", "Ada")
@@ -120,7 +122,6 @@ class Serve(WorkerTest):
         self.assertEqual(worker.stop(), 0)
         self.assertEqual((self.work / "returned").read_text(), "restored\n")
 
-    @pytest.mark.slow
     def test_a_task_that_is_alone_is_interrupted_in_its_process(self):
         worker = self.serve("main.py", "blocking")
         pid = self.run_task("look")["pid"]
@@ -134,7 +135,6 @@ class Serve(WorkerTest):
         # The worker prints the cancellation before it sends the rest of the log.
         wait_until("the stack", 60, lambda: "in spin" in self.output("task", "logs", task))
 
-    @pytest.mark.slow
     def test_a_stuck_task_costs_its_process(self):
         for mode in "blocking", "async":
             worker = self.serve("main.py", mode)
@@ -143,7 +143,6 @@ class Serve(WorkerTest):
             self.assertNotEqual(self.run_task("look")["pid"], pid)
             self.assertEqual(worker.stop(), 0)
 
-    @pytest.mark.slow
     def test_a_failed_start_hook_stops_the_worker(self):
         (self.work / "broken").touch()
         script = "import bessemer, tasks; bessemer.serve([tasks])"
@@ -151,7 +150,6 @@ class Serve(WorkerTest):
         self.assertNotEqual(worker.process.wait(60), 0)
         self.assertIn("the database is down", worker.output())
 
-    @pytest.mark.slow
     def test_the_async_form_drains_when_it_is_cancelled(self):
         worker = self.serve("main.py", "async")
         self.assertIs(self.run_task("on_own_loop"), True)
@@ -169,7 +167,6 @@ class Serve(WorkerTest):
         wait_until("serve_async returns", 60, lambda: returned.exists() and returned.read_text())
         self.assertEqual(returned.read_text(), "restored\n")
 
-    @pytest.mark.slow
     def test_fastapi_serves_requests_until_its_tasks_have_ended(self):
         port = free_ports(1)
         url = f"http://127.0.0.1:{port}"
@@ -189,7 +186,6 @@ class Serve(WorkerTest):
         self.assertEqual(self.ended(task)["state"], "complete")
         self.assertTrue((self.work / "returned").exists())
 
-    @pytest.mark.slow
     def test_django_serves_with_the_settings_of_manage_py(self):
         shutil.copytree(APPS / "frameworks_app/shop", self.work / "shop")
         (self.work / "manage.py").write_text(MANAGE)

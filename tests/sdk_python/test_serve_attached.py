@@ -53,7 +53,7 @@ def test_a_closed_port_is_explained(monkeypatch):
             bessemer.serve([idle])
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Attached(ProjectTest):
     @classmethod
     def launch(cls, owner):
@@ -94,6 +94,7 @@ class Attached(ProjectTest):
             process.process.send_signal(signal.SIGINT)
             process.process.wait(60)
 
+    @pytest.mark.slow
     def test_ctrl_c_leaves_the_running_task_to_the_next_process(self):
         first = self.attach("blocking").ready()
         task = self.submit("hold", "gate")

@@ -83,7 +83,7 @@ class Worker(Loaded, IsolationTest):
     arguments = ("tasks",)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Threads(Loaded, Interrupted, IsolationTest):
     arguments = "tasks", "--threads=4"
 
@@ -91,17 +91,17 @@ class Threads(Loaded, Interrupted, IsolationTest):
         self.assertEqual(self.run_task("interpreted"), 3)
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Serve(Interrupted, IsolationTest):
     arguments = "--", "python3", "tasks.py", "serve"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class ServeAsync(Interrupted, IsolationTest):
     arguments = "--", "python3", "tasks.py", "serve_async"
 
 
-@pytest.mark.slow
+@pytest.mark.nightly("long-sdks")
 class Deployed(Loaded, IsolationTest):
     def test_a_plain_handler_keeps_its_context_variables(self):
         self.run_task("plain")

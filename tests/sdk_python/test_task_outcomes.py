@@ -151,7 +151,7 @@ class Outcomes(WorkerTest):
         self.start().ready()
         self.check()
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-sdks")
     def test_deployed(self):
         os.chmod(self.tmp, 0o777)
         self.write_python()
@@ -168,6 +168,7 @@ class Outcomes(WorkerTest):
         self.assertNotIn("retry_delay_max_ms", self.code("hold"))
 
 
+@pytest.mark.nightly("long-sdks")
 class Programs(ProjectTest):
     def test_retries_back_off_unless_an_upload_sets_a_delay(self):
         def delays(**settings):

@@ -1,5 +1,6 @@
 """The pytest plugin: tiers, order, isolation of parallel workers, and the report of skips."""
 
+import argparse
 import collections
 import contextlib
 import ctypes
@@ -41,11 +42,40 @@ def marked(item: pytest.Item, *names: str) -> bool:
     return any(item.get_closest_marker(name) for name in names)
 
 
-def part_of(item: pytest.Item) -> str:
+def part_of(test: pytest.Item | pytest.TestReport) -> str:
     """The part of `.ci/run` that runs the test. Each test is in exactly one."""
-    if item.nodeid.startswith(TOOLING):
+    if test.nodeid.startswith(TOOLING):
         return "tooling"
-    return "faults" if marked(item, "serial") else "python"
+    return "faults" if "serial" in test.keywords else "python"
+
+
+def nightly_step_of(item: pytest.Item) -> str | None:
+    """The step of `./dev nightly` that runs the test, or None if CI runs it.
+
+    The marker of a test overrides that of its class, which overrides that of its module. But an
+    inherited test is not kept in CI by its own marker, which is meant for the other subclasses.
+    """
+    is_inherited = item.cls is not None and item.originalname not in vars(item.cls)
+    for node in reversed(item.listchain()):
+        markers = {marker.name: marker for marker in node.own_markers}
+        if nightly := markers.get("nightly"):
+            if len(nightly.args) != 1:
+                raise pytest.UsageError(f'{item.nodeid}: name its step, as in nightly("long-sdks")')
+            return nightly.args[0]
+        if markers.keys() & {"slow", "quick"} and not (is_inherited and node is item):
+            return None
+    # A browser test takes much CPU time, so it runs in CI only if a marker asks for that.
+    return "long-console" if item.nodeid.startswith(CONSOLE) else None
+
+
+def is_selected(item: pytest.Item, options: argparse.Namespace) -> bool:
+    step = nightly_step_of(item)
+    if options.nightly is not None:
+        return step == options.nightly
+    if options.quick:
+        needs_all = marked(item, "slow", "root", "docker", "serial")
+        return step is None and (not needs_all or marked(item, "quick"))
+    return not (options.ci and step) and options.part in (None, part_of(item))
 
 
 class Scheduler(LoadScopeScheduling):
@@ -58,19 +88,24 @@ class Scheduler(LoadScopeScheduling):
 
 
 class Recorder:
-    """Writes the duration of each group."""
+    """Writes the duration of each group, on the scale of `tests/durations.txt`."""
 
     def __init__(self, path: pathlib.Path) -> None:
-        self.path, self.seconds = path, collections.Counter()
+        self.path = path
+        self.parts: dict[str, dict[str, float]] = collections.defaultdict(collections.Counter)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         # The report of a subtest is a subclass, and its time is part of its test's.
         if type(report) is pytest.TestReport:
-            self.seconds[group_of(report.nodeid)] += report.duration
+            self.parts[part_of(report)][group_of(report.nodeid)] += report.duration
 
     def pytest_sessionfinish(self, exitstatus: int) -> None:
         if exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED):
-            self.path.write_text(durations.as_text(self.seconds))
+            recorded, seconds = durations.read(), {}
+            # Each part has its own ratio, because a faster CPU hardly shortens a fault test.
+            for measured in self.parts.values():
+                seconds |= durations.scaled(measured, recorded)
+            self.path.write_text(durations.as_text(seconds))
 
 
 class Worker:
@@ -116,6 +151,8 @@ def private_network() -> Iterator[None]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="only the tests of plain ./dev test")
+    parser.addoption("--ci", action="store_true", help="only the tests of ./dev test --all")
+    parser.addoption("--nightly", metavar="STEP", help="only the tests of this nightly step")
     parser.addoption("--part", choices=["python", "tooling", "faults"], help="a part of CI")
     parser.addoption("--record", type=pathlib.Path, help="write the durations of groups here")
 
@@ -141,19 +178,11 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log) -> Scheduler:
     return Scheduler(config, log)
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """A browser test takes much CPU time, so it runs in CI only if a marker asks for that."""
-    if item.nodeid.startswith(CONSOLE) and not marked(item, "slow", "quick"):
-        item.add_marker("nightly")
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Applies the tier and the part, and orders the groups: longest first, serial ones last."""
     groups: dict[str, list[pytest.Item]] = {}
     for item in items:
-        needs_all = marked(item, "slow", "root", "docker", "serial", "nightly")
-        is_too_slow = config.option.quick and needs_all and not marked(item, "quick")
-        if is_too_slow or config.option.part not in (None, part_of(item)):
+        if not is_selected(item, config.option):
             config.hook.pytest_deselected(items=[item])
             continue
         if marked(item, "root") and os.geteuid() != 0:
@@ -162,7 +191,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
     seconds = durations.read()
 
-    def rank(name: str) -> tuple[bool, bool, int]:
+    def rank(name: str) -> tuple[bool, bool, float]:
         kinds = {(marked(item, "serial"), marked(item, *HOST_MARKERS)) for item in groups[name]}
         if len(kinds) > 1:
             raise pytest.UsageError(f"{name}: serial, docker and online apply to a whole class")

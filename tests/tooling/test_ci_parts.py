@@ -17,7 +17,7 @@ ALWAYS = {"tooling", "lint"}
 DEV = """#!/bin/sh
 case $1 in test) part=$3 ;; check) part=clippy ;; *) part=$1 ;; esac
 echo "$part" >>"$CONTROL/ran"
-echo "<== build: done"
+echo "<== test tools, after the build: done"
 [ ! -e "$CONTROL/$part.sh" ] || . "$CONTROL/$part.sh"
 """
 # The start of a version manager's shim takes longer than a whole run of these tests.
@@ -152,6 +152,14 @@ def test_the_linters_run_once_and_start_beside_the_python_tests(checkout):
     checkout.during("lint", 'until grep -q clippy "$CONTROL/ran"; do sleep 0.05; done')
     checkout.run("python", "faults", "clippy", "lint")
     assert (checkout.control / "ran").read_text().split() == ["python", "lint", "faults", "clippy"]
+
+
+def test_tooling_runs_beside_the_python_tests_and_not_at_idle_priority(checkout):
+    checkout.during("python", 'until grep -q tooling "$CONTROL/ran"; do sleep 0.05; done')
+    checkout.during("tooling", "chrt --pid $$; exit 1")
+    checkout.run("python", "tooling", status=1)
+    assert "SCHED_OTHER" in checkout.output
+    assert checkout.results["python"].startswith("passed")
 
 
 def test_stopping_the_run_stops_its_parts(checkout):

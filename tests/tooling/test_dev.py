@@ -21,8 +21,21 @@ py() { python3 -c "from testkit import skips; $1"; }
 """
 PYTEST = "step s 1 run_pytest 60 --rootdir ."
 ALL_PASSED = "All steps passed"
+# Each side of the setup waits for the other to start, so it ends only if they overlap.
+SETUP = """
+source "$ROOT/.ci/setup.sh"
+meet() { touch "$1"; until [ -e "$2" ]; do sleep 0.05; done; }
+can_install() { :; }
+setup() { :; }
+claim_target() { :; }
+add_packages() { meet installing building; echo "installed packages"; }
+make_venv() { :; }
+add_test_tools() { touch installed; }
+build() { meet building installing; }
+"""
 
 
+@pytest.mark.slow
 class DevTest(unittest.TestCase):
     def setUp(self):
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -46,7 +59,6 @@ class DevTest(unittest.TestCase):
         path.write_text(text)
         path.chmod(mode)
 
-    @pytest.mark.slow
     def test_every_kind_of_skip_is_listed_and_fails_ci(self):
         self.write(
             "suite/test_one.py",
@@ -98,6 +110,24 @@ class DevTest(unittest.TestCase):
         self.assertIn("Failed:\n  - s\n", done.stderr)
         self.assertEqual([words.count(w) for w in ("ran", "continued", "later")], [1, 0, 1])
 
+    def test_tools_are_installed_during_the_build_and_a_failure_of_either_stops_the_tier(self):
+        for change, status, said in [
+            (":", 0, "installed packages"),
+            ("add_test_tools() { say 'no servers'; }", 0, "no servers"),
+            ("make_venv() { false; echo continued; }", 1, "Failed:\n  - test tools\n"),
+            ("make_venv() { cannot_install 'apt-get install jq'; }", 3, "apt-get install jq"),
+            ("build() { meet building installing; false; }", 1, "Failed:\n  - build\n"),
+        ]:
+            with self.subTest(change):
+                for file in self.directory.iterdir():
+                    file.unlink()
+                done = self.shell(f"{SETUP}{change}; setup_and_build test 1 build; echo tested")
+                self.assertEqual(done.returncode, status, done.stderr)
+                self.assertIn(said, done.stderr)
+                self.assertNotIn("continued", done.stderr)
+                self.assertEqual(done.stdout, "" if status else "tested\n")
+        self.assertTrue((self.directory / "installed").exists(), "a failed build did not wait")
+
     def test_a_folder_without_tests_fails(self):
         done = self.shell(f"{PYTEST} .; finish")
         self.assertEqual(done.returncode, 1)
@@ -132,7 +162,6 @@ class DevTest(unittest.TestCase):
         self.assertIn("= 4 passed in", self.shell(f"{PYTEST} -n 2 .").stdout)
         self.assertIn("= 1 passed, 3 deselected", self.shell(f"{PYTEST} --quick .").stdout)
 
-    @pytest.mark.slow
     def test_docker_tests_exclude_each_other_but_run_beside_the_rest(self):
         self.write(
             "test_host.py",

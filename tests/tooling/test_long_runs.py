@@ -52,7 +52,7 @@ require_packages() { :; }
 find_nats() { echo nats; }
 uname() { echo x86_64; }
 TEST_SKIPS_FILE=/dev/null
-while read -ra row; do ("${row[@]:3}") </dev/null; done <<<"$NIGHTLY_STEPS"
+while read -ra row; do (NIGHTLY_STEP=${row[0]}; "${row[@]:3}") </dev/null; done <<<"$NIGHTLY_STEPS"
 while read -r name _; do (run_bench 1 "$name") </dev/null; done <<<"$BENCHMARKS"
 train true
 """
@@ -73,6 +73,7 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 """
 
 
+@pytest.mark.slow
 class LongRunsTest(unittest.TestCase):
     def setUp(self):
         self.cache = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -193,7 +194,6 @@ class LongRunsTest(unittest.TestCase):
             with self.subTest(names):
                 self.assertEqual(self.shell(f"{stub} main deploy-test {names}"), expected)
 
-    @pytest.mark.slow
     def test_every_step_and_benchmark_loads(self):
         lines = sorted(set(self.shell(DRY_RUN)))
         self.assertNotIn("unbound variable", self.stderr)
