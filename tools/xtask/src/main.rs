@@ -3,6 +3,7 @@
 //! Not here: anything that is shipped, and what other tools check already (format, lints,
 //! licenses). `tidy` reads only; `generate` writes only files that say so in their first line.
 
+mod budget;
 mod crates;
 mod documents;
 mod features;
@@ -62,6 +63,7 @@ fn tidy(workspace: &Workspace) -> Result<ExitCode> {
     findings.extend(queries::check(workspace)?);
     findings.extend(documents::check(workspace)?);
     findings.extend(versions::check(workspace)?);
+    findings.extend(budget::check(workspace)?);
     findings.extend(features::check(workspace)?);
     findings.extend(features::check_test_build(workspace)?);
     for document in generate::documents(workspace)? {
