@@ -43,6 +43,8 @@ LONG_TESTS = [
     "tasks_that_leave_nothing_to_the_first_process",
     "a_task_that_finds_a_container",
     "two_containers_for_each_core",
+    "a_worker_that_hears_no_request_to_end",
+    "images::what_an_image_lacks",
 ]
 
 
