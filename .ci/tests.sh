@@ -91,7 +91,8 @@ tests_quick() {
 
 all_rust_tests() {
   step "Rust tests" 300 rust_tests default
-  simulate 20 8 --coverage
+  # With 30 seeds or fewer, too little happens for `--coverage`.
+  simulate 40 8 --coverage
   step "Rust documentation tests" 10 rust_doc_tests
   left_out "Rust tests that need a mutant" "./dev mutants runs them"
 }
