@@ -2,7 +2,7 @@
 # See README.md.
 
 x-common: &common
-  image: ${NODE_IMAGE:-bessemer:0.6.0}
+  image: ${NODE_IMAGE:-bessemer:0.7.0}
   # No registry has this image; a pull by its short name would fetch somebody else's.
   pull_policy: never
   user: "0:0"
@@ -40,7 +40,7 @@ x-environment: &environment
   # Each task gets a relay from its own loopback to its node.
   BESSEMER_TASK_API_URL: https://localhost:8080
   # Shell scripts use BusyBox in Bessemer's image. The others are pulled on first use.
-  BESSEMER_CONTAINER_IMAGES: "=debian:stable-slim,sh=${NODE_IMAGE:-bessemer:0.6.0},\
+  BESSEMER_CONTAINER_IMAGES: "=debian:stable-slim,sh=${NODE_IMAGE:-bessemer:0.7.0},\
     bash=debian:stable-slim,python=python:3-slim,node=node:lts-slim,ruby=ruby:slim,\
     binary=debian:stable-slim,go=debian:stable-slim,php=php:cli,perl=perl:slim,\
     java=eclipse-temurin:21-jre"

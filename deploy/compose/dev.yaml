@@ -5,7 +5,7 @@ name: bessemer-dev
 
 services:
   cluster:
-    image: ${NODE_IMAGE:-bessemer:0.6.0}
+    image: ${NODE_IMAGE:-bessemer:0.7.0}
     # No registry has this image; a pull by its short name would fetch somebody else's.
     pull_policy: never
     command: dev --http-port 8080 --listen-all --attach

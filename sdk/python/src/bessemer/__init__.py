@@ -1,6 +1,6 @@
 """Tasks, groups and queues on a Bessemer cluster."""
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 import importlib as _importlib
 import typing as _typing
