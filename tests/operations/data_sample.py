@@ -22,9 +22,9 @@ FROZEN_AT_MS = 1_780_272_000_000
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 # The cluster version of this checkout: `ClusterVersion::NEWEST`.
-NEWEST_VERSION = 6
+NEWEST_VERSION = 7
 # `ClusterVersion::OLDEST_SERVED`.
-OLDEST_SERVED_VERSION = 5
+OLDEST_SERVED_VERSION = 6
 # How often a test works in the active project: as soon as the node serves, after `cluster upgrade`,
 # and after a restart.
 TURNS = 3

@@ -30,7 +30,7 @@ class UnservedCommands(ClusterTest):
 
         status = self.cli("cluster", "status", status=0)
         self.assertRegex(status.stdout, r"cluster_version +4\n")
-        self.assertIn(f"only from version 5. Run {UPGRADE}", status.stderr)
+        self.assertIn(f"only from version 6. Run {UPGRADE}", status.stderr)
         for flags in [], ["--smoke"], ["--config", str(node.write_config())]:
             [failure] = [it for it in self.failures(*flags) if it["check"] == "versions"]
             self.assertIn("serve nothing", failure["message"])

@@ -9,7 +9,7 @@ use crate::frame::{ENCRYPTED_FORMAT, PLAIN_FORMAT};
 pub(crate) const EXTENSION: &str = ".backup";
 /// Precedes `scheduled_suffix` in the name of a scheduled backup that is not hourly.
 pub(crate) const REGULAR: &str = ".scheduled";
-/// Release 0.5.0 ignores these names, so its retention never keeps them in place of daily ones.
+/// Marks the hourly series, which retention counts apart from the regular one.
 const HOURLY: &str = ".hourly";
 pub(crate) const NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const X25519_RECIPIENT_CHARS: usize = 62;

@@ -36,9 +36,6 @@ pub struct Live {
     pub paused: BTreeSet<Id>,
     /// The schedules and queues that a release of the application has paused.
     pub own_pauses: BTreeSet<Id>,
-    /// Such a cluster shows a fallback as the timeout of a trigger that has none, stores no `pinned`,
-    /// and cannot pause for a release.
-    pub is_below_version_6: bool,
     /// Limits that no deploy set.
     pub changed_by_hand: Vec<v1::DeploymentChange>,
 }
@@ -113,9 +110,7 @@ impl Live {
     }
 
     async fn read_owners(&mut self, session: &mut Session, name: &str) -> anyhow::Result<()> {
-        let listed = list_applications(session).await?;
-        self.is_below_version_6 = ClusterVersion(listed.cluster_version) < ClusterVersion::V6;
-        for application in listed.applications {
+        for application in applications(session).await? {
             if application.name == name && !application.resources.is_empty() {
                 self.environment = Some(application.environment);
             }
@@ -184,8 +179,6 @@ impl Live {
             for subscriber in &mut push.subscribers {
                 // A put keeps the form of a subscriber's ids if it names none.
                 subscriber.webhook_id = 0;
-                // Nodes of release 0.5 omit false.
-                subscriber.delivered_on_202.get_or_insert(false);
                 let name = format!("{}/{}", id.name, subscriber.name);
                 self.paused.extend(subscriber.paused.then(|| Kind::Subscriber.named(name)));
             }
@@ -226,10 +219,6 @@ pub fn parse_id(kind: &str, name: &str) -> Option<Id> {
 /// The project's applications. Fails below the oldest served cluster version, where the nodes of an
 /// earlier release still respond but lack what a plan may need.
 pub async fn applications(session: &mut Session) -> anyhow::Result<Vec<v1::Application>> {
-    Ok(list_applications(session).await?.applications)
-}
-
-async fn list_applications(session: &mut Session) -> anyhow::Result<v1::ListApplicationsResponse> {
     let listed = session.call(v1::ListApplicationsRequest::default()).await?;
     if !ClusterVersion(listed.cluster_version).is_served() {
         let why = format!(
@@ -239,7 +228,7 @@ async fn list_applications(session: &mut Session) -> anyhow::Result<v1::ListAppl
         );
         return Err(ended(Exit::Failure, why));
     }
-    Ok(listed)
+    Ok(listed.applications)
 }
 
 pub async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {

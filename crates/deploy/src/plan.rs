@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_model::limits::{ROUTES_MAX, TASK_TIMEOUT_DEFAULT};
+use bessemer_model::limits::ROUTES_MAX;
 use bessemer_model::permission::DEFAULT_POOL;
 use bessemer_model::rejection::QuotaHint;
 use bessemer_model::route::RouteKey;
@@ -214,13 +214,6 @@ impl Planner<'_> {
             }
             _ => {}
         }
-        if let (Spec::Code(old), Spec::Code(new)) = (&mut old, &new)
-            && let (Some(old), Some(new)) = (&mut old.settings, &new.settings)
-            && self.live.is_below_version_6
-            && (old.revision_policy, new.revision_policy()) == (0, v1::RevisionPolicy::Pinned)
-        {
-            old.revision_policy = new.revision_policy;
-        }
         self.align_trigger(&mut old, &mut new);
         let by_hand = &self.plan.changed_by_hand;
         let mut details = Vec::from_iter(differences(&id, &old, &new, by_hand).iter().map(detail));
@@ -319,28 +312,21 @@ impl Planner<'_> {
         }
     }
 
-    /// While a code package has no pool or timeout, the API shows the fallback for a trigger that
-    /// inherits, like a value of its own. Both work alike, unless the package is about to get one;
-    /// then the trigger must be rewritten.
+    /// While a code package has no pool, the API shows the default pool for a trigger that inherits,
+    /// like a value of its own. Both work alike, unless the package is about to get one; then the
+    /// trigger must be rewritten.
     fn align_trigger(&self, old: &mut Spec, new: &mut Spec) {
         let (Some(old), Some(new)) = (Trigger::of(old), Trigger::of(new)) else { return };
-        let defaults = |spec: Option<&Spec>| match spec {
-            Some(Spec::Code(code)) => {
-                code.settings.as_ref().map(|it| (!it.pool.is_empty(), it.timeout_ms.is_some()))
-            }
+        let has_pool = |spec: Option<&Spec>| match spec {
+            Some(Spec::Code(code)) => code.settings.as_ref().map(|it| !it.pool.is_empty()),
             _ => None,
         };
         let code = Kind::Code.named(old.code);
-        let before = defaults(self.live.resources.get(&code)).unwrap_or_default();
-        let after = defaults(self.app.resources.get(&code).map(|it| &it.spec)).unwrap_or(before);
-        let ((had_pool, had_timeout), (gets_pool, gets_timeout)) = (before, after);
+        let had_pool = has_pool(self.live.resources.get(&code)).unwrap_or_default();
+        let gets_pool =
+            has_pool(self.app.resources.get(&code).map(|it| &it.spec)).unwrap_or(had_pool);
         if !had_pool && *old.pool == DEFAULT_POOL && gets_pool == (*new.pool == DEFAULT_POOL) {
             old.pool.clear();
-        }
-        let fallback = Some(TASK_TIMEOUT_DEFAULT.0.min(self.quota(|it| it.run_time_ms_max)));
-        let may_inherit = self.live.is_below_version_6 && !had_timeout;
-        if may_inherit && *old.timeout == fallback && gets_timeout == (*new.timeout == fallback) {
-            *old.timeout = None;
         }
     }
 
@@ -398,7 +384,7 @@ impl Planner<'_> {
             is_active || plan.forgotten.contains(id) || plan.ids("delete").any(|it| it == *id)
         };
         plan.ended_pauses = live.own_pauses.iter().filter(has_ended).cloned().collect();
-        if !app.has_manifest || live.is_below_version_6 {
+        if !app.has_manifest {
             return;
         }
         for id in &plan.kept {
@@ -511,21 +497,18 @@ impl Planner<'_> {
 struct Trigger<'a> {
     code: &'a str,
     pool: &'a mut String,
-    timeout: &'a mut Option<u64>,
 }
 
 impl<'a> Trigger<'a> {
     fn of(spec: &'a mut Spec) -> Option<Trigger<'a>> {
-        let (code, pool, timeout) = match spec {
+        let (code, pool) = match spec {
             Spec::Code(_) | Spec::Limit(_) => return None,
-            Spec::Route(it) => (&it.code, &mut it.pool, &mut it.timeout_ms),
-            Spec::Queue(queue) => {
-                queue.worker.as_mut().map(|it| (&it.code, &mut it.pool, &mut it.timeout_ms))?
-            }
+            Spec::Route(it) => (&it.code, &mut it.pool),
+            Spec::Queue(queue) => queue.worker.as_mut().map(|it| (&it.code, &mut it.pool))?,
             Spec::Schedule(schedule) => {
-                schedule.task.as_mut().map(|it| (&it.code, &mut it.pool, &mut it.timeout_ms))?
+                schedule.task.as_mut().map(|it| (&it.code, &mut it.pool))?
             }
         };
-        Some(Trigger { code, pool, timeout })
+        Some(Trigger { code, pool })
     }
 }

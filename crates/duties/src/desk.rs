@@ -156,15 +156,7 @@ impl Dispatcher for Desk {
         Box::pin(async move {
             let required = ClusterVersion::OLDEST_SERVED;
             require_version(&*self.group, &self.runtime, required, PATIENCE).await?;
-            let grants_graces = || self.group.cluster().version >= ClusterVersion::V6;
-            let is_v6 = grants_graces();
-            let has_request = capabilities.as_ref().is_some_and(|it| it.grace_request.is_some());
-            let drops_request = has_request && !is_v6;
             let capabilities = capabilities.map(Capabilities::bounded).map(|known| Capabilities {
-                grace_request: known.grace_request.filter(|_| !drops_request),
-                egress: known.egress.filter(|_| is_v6 || known.worker.is_none()),
-                resources: known.resources.map(|it| if is_v6 { it } else { it.only_memory() }),
-                volumes: known.volumes.filter(|_| is_v6),
                 threads: if known.worker.is_some() { known.threads } else { 0 },
                 ..known
             });
@@ -174,10 +166,6 @@ impl Dispatcher for Desk {
                 WorkCommand::JoinRunner { runner, boot, seen, slots, pools, capabilities };
             let lease_before = self.group.cluster().lease;
             let answer = self.group.propose(of_no_project(command), PATIENCE).await;
-            if drops_request && answer.is_ok() && grants_graces() {
-                // The upgrade overtook the join. The runner would count on graces that it lacks.
-                return Err(Failure::Unknown);
-            }
             // The setting may change around the join; the placer waits at least for the shorter.
             let lease = lease_before.min(self.group.cluster().lease);
             // The plan is at least as new as the join, so the lease never renews an older one.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_engine::{Fault, read, read_history};
-use bessemer_model::{ClusterVersion, Command, ProjectId, Request, WorkCommand};
+use bessemer_model::{Command, ProjectId, Request, WorkCommand};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::health::{DiskSpace, GroupReport};
 use bessemer_seam::kv::KvRead;
@@ -42,9 +42,8 @@ pub async fn trim_histories(
             return;
         }
         let status = group.status();
-        let is_active =
-            status.leader == Some(status.me) && group.cluster().version >= ClusterVersion::V6;
-        let disk = is_active.then(|| deciding_disk(&group.report())).flatten();
+        let is_leader = status.leader == Some(status.me);
+        let disk = is_leader.then(|| deciding_disk(&group.report())).flatten();
         let room = disk
             .map(|it| if it.is_low { 0 } else { it.free_bytes.saturating_sub(low_water_bytes) });
         let Some(room) = room.filter(|room| *room < RESERVE_BYTES) else {

@@ -1,5 +1,4 @@
-//! Makes keys take turns across a project's functions in a round of the placer, from cluster
-//! version 6.
+//! Makes keys take turns across a project's functions in a round of the placer.
 //!
 //! Placement prefers older tasks. So the tasks of one project, priority and pool get ages that
 //! express their order, as `read_waiting::in_turns` gives them.

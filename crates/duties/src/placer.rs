@@ -15,8 +15,8 @@ use bessemer_engine::{read_pools, read_queues, read_smoke, read_waiting, read_wo
 use bessemer_model::limits::PLACES_COUNT_MAX;
 use bessemer_model::work::{Assignment, Capabilities, MessageSlot, MessageTask, Resources};
 use bessemer_model::{
-    ClusterVersion, CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId,
-    WorkCommand, WorkOutcome,
+    CodeId, Command, Effect, NodeId, Outcome, ProjectId, Request, RunnerId, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_placement::{Code, Project, Runner, View, Waiting};
 use bessemer_seam::consensus::{Consensus, Effects};
@@ -100,7 +100,7 @@ impl Round {
     }
 }
 
-/// Which codes the next view shows, from cluster version 6.
+/// Which codes the next view shows.
 #[derive(Default)]
 struct Reach {
     /// All that are open to a runner with a vacancy, and not only the first ones.
@@ -339,7 +339,6 @@ impl Placer {
         // Tasks that no free runner may take must not hide those behind them.
         let wanted = if images.restricts() { PLACES_COUNT_MAX } else { free };
         let tasks_max = wanted.min(PLACES_COUNT_MAX);
-        let is_v6 = self.group.cluster().version >= ClusterVersion::V6;
         let depth =
             if reach.is_deep { usize::MAX } else { free.min(PLACES_COUNT_MAX) + SPARE_CODES };
         let pools = runners.iter().flat_map(|runner| runner.pools.iter().cloned()).collect();
@@ -351,7 +350,7 @@ impl Placer {
                 let needs = read_work::requirements(rows, code, revision)?;
                 Ok(images.only(pool, &needs).is_some_and(|only| only.is_empty()))
             };
-            let next = if is_v6 { read_waiting::next_codes(rows, &takers, depth)? } else { None };
+            let next = read_waiting::next_codes(rows, &takers, depth)?;
             reach.has_more = next.as_ref().is_some_and(|next| next.has_more);
             let mut ids = match &next {
                 Some(next) => next.codes.range(self.first..).take(CODES_MAX).copied().collect(),
@@ -365,7 +364,7 @@ impl Placer {
             }
             startable(rows, &ids, tasks_max, &pools, &is_blocked)
         })?;
-        let turns = KeyTurns::of(if is_v6 { &codes[..] } else { &[] });
+        let turns = KeyTurns::of(&codes);
         let mut projects: BTreeMap<u64, Project> =
             codes.iter().map(|one| project(one.project)).collect();
         let mut codes = self.group.find(|rows| {

@@ -99,8 +99,6 @@ struct Counters {
     told_code: Option<&'static str>,
     /// An opaque project may use up numbers of both kinds.
     has_gaps: bool,
-    /// The cluster is at version 6 or later, where new queues keep their messages.
-    keeps_messages: bool,
     /// The current request came through the IronMQ API.
     is_ironmq: bool,
     messages_left: u32,
@@ -144,7 +142,6 @@ impl Model {
         self.settle(log_time);
         let Request { project: id, retry, origin, command } = request;
         request.check_version(self.version)?;
-        self.counters.keeps_messages = self.version >= ClusterVersion::V6;
         self.counters.is_ironmq = origin.as_ref().is_some_and(|origin| origin.is_ironmq);
         if let Some(attempt) = origin.as_ref().and_then(|origin| origin.attempt) {
             self.security.doubt_if_superseding(id, attempt.task);

@@ -25,16 +25,18 @@ impl ClusterVersion {
     pub const V4: ClusterVersion = ClusterVersion(4);
     /// Release 0.5.0.
     pub const V5: ClusterVersion = ClusterVersion(5);
-    /// Not released. Every change to what `apply` writes or rejects needs it.
+    /// Release 0.6.0.
     pub const V6: ClusterVersion = ClusterVersion(6);
+    /// Not released. Every change to what `apply` writes or rejects needs it.
+    pub const V7: ClusterVersion = ClusterVersion(7);
     /// Below this version, a node only replays, replicates and lets an operator upgrade. Code
     /// outside the engine can therefore assume every feature of this version.
-    pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::V5;
+    pub const OLDEST_SERVED: ClusterVersion = ClusterVersion::V6;
     /// The newest version that a release supports. Its rules and formats are frozen, like those of
     /// all older versions.
-    pub const RELEASED: ClusterVersion = ClusterVersion::V5;
+    pub const RELEASED: ClusterVersion = ClusterVersion::V6;
     /// The newest version that this program supports. It replays the logs of all older ones.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V6;
+    pub const NEWEST: ClusterVersion = ClusterVersion::V7;
 
     /// Whether a cluster at this version serves clients and runs tasks.
     pub fn is_served(self) -> bool {

@@ -80,7 +80,6 @@ impl Shared {
         let request = GraceRequest { clock: clock(sent), grace };
         Capabilities {
             version,
-            graces: Some(request.as_fixed()),
             grace_request: Some(request),
             mixed_concurrency: Capabilities::mixes(self.offer.capabilities.as_ref()),
             handlers: true,

@@ -47,6 +47,7 @@ mod queues;
 mod race;
 mod receive;
 mod redrive;
+mod request_hash;
 mod reserve_any;
 mod routes;
 mod runner_addresses;
@@ -63,7 +64,6 @@ mod targets;
 mod tokens;
 mod traces;
 mod transactions;
-mod version_5;
 mod waiters;
 mod work;
 

@@ -9,8 +9,7 @@ use std::time::Duration;
 use bessemer_duties::{Desk, Keyring, Secrets};
 use bessemer_engine::read;
 use bessemer_model::{
-    AttemptId, ClusterVersion, Command, Effect, Failure, Origin, Outcome, ProjectId, QueueName,
-    Rejection, Request, RetryKey,
+    AttemptId, Command, Effect, Origin, Outcome, ProjectId, QueueName, Rejection, Request, RetryKey,
 };
 use bessemer_seam::BoxFuture;
 use bessemer_seam::consensus::{ClusterStatus, Consensus, EffectStream, Effects};
@@ -29,12 +28,12 @@ use crate::monitoring::Rankings;
 use crate::options::Options;
 use crate::push::ActiveQueues;
 use crate::race::{First, all, race};
+use crate::request_hash;
 use crate::routes::RouteRates;
 use crate::runner_addresses::RecentJoins;
 use crate::runner_tokens::RunnerTokens;
 use crate::scan::Pacer;
 use crate::traces::without_traces;
-use crate::version_5;
 use crate::waiters::Waiters;
 use crate::work::defaults::with_fallbacks;
 use crate::work::{Subject, Watched};
@@ -203,22 +202,8 @@ impl Service {
             self.authorize_command(caller, &project, &request.command).await?;
             self.allow_shortening(caller, &project, &mut request.command)?;
             let consensus = &self.groups.of_project(&project).consensus;
-            let propose = |mut request: Request, is_for_version_6| {
-                request.origin = origin(caller, &request.command, &changes, is_for_version_6);
-                consensus.propose(request, self.options.patience)
-            };
-            let is_v6 = consensus.cluster().version >= ClusterVersion::V6;
-            if is_v6 || !request.command.puts_queue() {
-                return Ok(propose(request, is_v6).await?);
-            }
-            let mut lowered = request.clone();
-            version_5::lower(&mut lowered.command);
-            match propose(lowered, false).await {
-                Err(Failure::Rejected(Rejection::ClusterUpgraded)) => {
-                    Ok(propose(request, true).await?)
-                }
-                outcome => Ok(outcome?),
-            }
+            request.origin = origin(caller, &request.command, &changes);
+            Ok(consensus.propose(request, self.options.patience).await?)
         };
         let result = result.await;
         if let Err(error @ (ServiceError::Forbidden(_) | ServiceError::Rejected(_))) = &result
@@ -389,7 +374,7 @@ pub(crate) fn keyed(project: &ProjectId, command: Command, key: Option<&str>) ->
     let mut request = Request { project: project.clone(), retry: None, origin: None, command };
     if let Some(key) = key {
         let hash = with_fallbacks(&mut request, |request| {
-            without_traces(request, |request| version_5::hash(request))
+            without_traces(request, |request| request_hash::hash(request))
         });
         let mut request_hash = [0; 16];
         request_hash.copy_from_slice(&hash.as_bytes()[..16]);
@@ -410,22 +395,14 @@ pub(crate) fn project_missing(project: &ProjectId) -> ServiceError {
     ServiceError::Rejected(Rejection::ProjectMissing { project: project.clone() })
 }
 
-/// What the engine must know of the caller. A `PutQueue` always has an origin, so that the engine
-/// can tell for which cluster version it was prepared.
-fn origin(
-    caller: &Caller,
-    command: &Command,
-    changes: &[Change],
-    is_for_version_6: bool,
-) -> Option<Box<Origin>> {
-    // A post that the upgrade overtakes creates its queue without an expiration, which loses nothing.
-    let is_ironmq = is_for_version_6
-        && caller.is_ironmq
+/// What the engine must know of the caller.
+fn origin(caller: &Caller, command: &Command, changes: &[Change]) -> Option<Box<Origin>> {
+    let is_ironmq = caller.is_ironmq
         && matches!(command, Command::PutQueue { .. } | Command::PostMessages { .. });
     let attempt = caller.fence();
-    (!changes.is_empty() || attempt.is_some() || is_ironmq || command.puts_queue()).then(|| {
+    (!changes.is_empty() || attempt.is_some() || is_ironmq).then(|| {
         let audit = audit::events(caller, changes, "ok");
-        Box::new(Origin { attempt, audit, is_ironmq, is_for_version_6 })
+        Box::new(Origin { attempt, audit, is_ironmq, is_for_version_6: true })
     })
 }
 

@@ -976,7 +976,7 @@ pub struct UpdateApplicationRequest {
     pub deployment: ::core::option::Option<DeploymentReport>,
     /// Schedules, routes, subscribers and queues to pause afterwards, one after another, because the
     /// manifest no longer has them. The token needs the permission to change each. It needs a lock
-    /// that is not being released, and cluster version 6.
+    /// that is not being released.
     #[prost(message, repeated, tag = "170")]
     pub pause: ::prost::alloc::vec::Vec<ApplicationResource>,
     /// Resources whose pause ends, under the same rules.
@@ -6525,7 +6525,7 @@ pub struct RunnerAddresses {
     /// A worker's project. Empty for a runner.
     #[prost(string, tag = "2")]
     pub project: ::prost::alloc::string::String,
-    /// Up to 16 addresses that it was configured with, as `host:port`. Release 0.5.0 reports none.
+    /// Up to 16 addresses that it was configured with, as `host:port`.
     #[prost(string, repeated, tag = "3")]
     pub configured: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The address at which it last renewed its lease: a configured one, or one that it has learned.
@@ -7118,7 +7118,7 @@ pub struct ListStepsResponse {
     /// Set if more may follow: send it as `previous`.
     #[prost(string, optional, tag = "3")]
     pub next: ::core::option::Option<::prost::alloc::string::String>,
-    /// Always true. The SDKs of 0.5.0 send `run_ms` only if it is.
+    /// Always true. The SDKs in some stored code packages send `run_ms` only if it is.
     #[prost(bool, tag = "4")]
     pub accepts_run_ms: bool,
 }
@@ -7325,13 +7325,13 @@ pub struct NewTask {
     pub accept_unknown: bool,
     /// The key of a task without `key`. It counts for turns, listing and deletion, but no per-key
     /// limit applies to it. Default: the key of the task whose token sends the request, unless
-    /// that is an outbox's row. Not allowed in a schedule, and ignored below cluster version 6.
+    /// that is an outbox's row. Not allowed in a schedule.
     #[prost(string, tag = "170")]
     pub inherited_key: ::prost::alloc::string::String,
     /// An id that the submitter chooses, for a task that it must name before the submit: `ea` and 22
     /// random hexadecimal digits in lower case. Every operation then accepts it as the task's id. If the
     /// submit is merged into a task, it names that one, which keeps 100 such ids. Not allowed in a
-    /// schedule or a group, and ignored below cluster version 6.
+    /// schedule or a group.
     #[prost(string, tag = "171")]
     pub early_id: ::prost::alloc::string::String,
     /// With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
@@ -7351,8 +7351,7 @@ pub struct NewTask {
         u32,
     >,
     /// The sender has checked the arguments against the function. If they do not fit on a worker, the
-    /// task then waits for another worker instead of failing. Ignored below cluster version 6, where
-    /// a schedule does not allow it.
+    /// task then waits for another worker instead of failing.
     #[prost(bool, tag = "183")]
     pub checked_arguments: bool,
 }
@@ -7727,8 +7726,7 @@ pub struct InvokeCodeRequest {
     /// take turns with other keys. Up to 255 bytes. Default: as for a submitted task.
     #[prost(string, tag = "50")]
     pub key: ::prost::alloc::string::String,
-    /// If the code package does not exist, the task waits for it as a submitted task does. Ignored
-    /// below cluster version 6.
+    /// If the code package does not exist, the task waits for it as a submitted task does.
     #[prost(bool, tag = "170")]
     pub accept_unknown: bool,
 }
@@ -9385,7 +9383,6 @@ pub struct OutboxStatus {
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
     /// Its sweeper reports at least every minute, so ListAttention shows a silence of 5 minutes.
-    /// Ignored below cluster version 6.
     #[prost(bool, tag = "6")]
     pub continuous: bool,
 }
@@ -10840,7 +10837,7 @@ pub struct RunnerCapabilities {
     /// A worker's functions may share a process even if their `instance_concurrency` differs.
     #[prost(bool, tag = "140")]
     pub mixed_concurrency: bool,
-    /// Present if it follows `granted_grace` of its tasks. Ignored below cluster version 6.
+    /// Present if it follows `granted_grace` of its tasks.
     #[prost(message, optional, tag = "210")]
     pub grace_request: ::core::option::Option<RunnerGraceRequest>,
     /// With `memory_mib`: its other resources, and its limits for one task.
@@ -10848,7 +10845,7 @@ pub struct RunnerCapabilities {
     pub resources: ::core::option::Option<RunnerResources>,
     #[prost(message, optional, tag = "236")]
     pub task_resources_max: ::core::option::Option<RunnerResources>,
-    /// Absent if it is too old to follow a job's `volumes` and `shm_mib`.
+    /// Present if it follows a job's `volumes` and `shm_mib`.
     #[prost(message, optional, tag = "237")]
     pub volumes: ::core::option::Option<RunnerVolumes>,
 }
@@ -13662,7 +13659,7 @@ pub struct CreateTaskGroupRequest {
     #[prost(bool, tag = "9")]
     pub callback_on_success: bool,
     /// If the code package of `then` does not exist, the callback waits for it, as a task with
-    /// `accept_unknown` does. Ignored below cluster version 6.
+    /// `accept_unknown` does.
     #[prost(bool, tag = "170")]
     pub then_accept_unknown: bool,
     /// The callback's key, as a task's `inherited_key`, and with the same default.

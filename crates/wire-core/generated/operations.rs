@@ -1771,7 +1771,7 @@ impl Routed for DeleteTaskGroupRequest {}
 
 impl Operation for AppendStreamRequest {
     type Response = AppendStreamResponse;
-    const SPEC: Spec = Spec { name: "append_stream", rpc: "/bessemer.v1.TaskStreamService/AppendStream", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/stream", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 6, any_version: false, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "append_stream", rpc: "/bessemer.v1.TaskStreamService/AppendStream", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/stream", status: 200 }), action: Action::Checkpoint, resource: Resource::Task, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
     fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
 }
@@ -1780,7 +1780,7 @@ impl Routed for AppendStreamRequest {}
 
 impl Operation for ReadStreamRequest {
     type Response = ReadStreamResponse;
-    const SPEC: Spec = Spec { name: "read_stream", rpc: "/bessemer.v1.TaskStreamService/ReadStream", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/stream", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "read_stream", rpc: "/bessemer.v1.TaskStreamService/ReadStream", route: Some(Route { method: "GET", path: "/v1/projects/{project}/tasks/{task}/stream", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
 }
 impl Unary for ReadStreamRequest {}
@@ -1788,7 +1788,7 @@ impl Routed for ReadStreamRequest {}
 
 impl Operation for CreateStreamUrlRequest {
     type Response = StreamUrl;
-    const SPEC: Spec = Spec { name: "create_stream_url", rpc: "/bessemer.v1.TaskStreamService/CreateStreamUrl", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/stream/urls", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: false, streams_responses: false };
+    const SPEC: Spec = Spec { name: "create_stream_url", rpc: "/bessemer.v1.TaskStreamService/CreateStreamUrl", route: Some(Route { method: "POST", path: "/v1/projects/{project}/tasks/{task}/stream/urls", status: 200 }), action: Action::Read, resource: Resource::Task, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
     fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.task } }
 }
 impl Unary for CreateStreamUrlRequest {}
@@ -1796,7 +1796,7 @@ impl Routed for CreateStreamUrlRequest {}
 
 impl Operation for TunnelFrame {
     type Response = TunnelFrame;
-    const SPEC: Spec = Spec { name: "runner_tunnel", rpc: "/bessemer.v1.TunnelService/Tunnel", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 6, any_version: false, streams_requests: true, streams_responses: true };
+    const SPEC: Spec = Spec { name: "runner_tunnel", rpc: "/bessemer.v1.TunnelService/Tunnel", route: None, action: Action::Run, resource: Resource::Cluster, admission: Admission::Query, cluster_version: 0, any_version: false, streams_requests: true, streams_responses: true };
 }
 
 impl Operation for ListWorkersRequest {

@@ -75,12 +75,6 @@ pub fn refused(error: &Error) -> anyhow::Error {
                 format!("cannot connect to the cluster: {}", error.detail),
             );
         }
-        // A node that predates workers sends this to every project token.
-        "Forbidden" if error.detail == "This operation requires a runner token" => {
-            let why = "this node is too old for workers. Upgrade every node, then run \
-                       `bessemer cluster upgrade`";
-            return ended(Exit::Failure, why);
-        }
         "Forbidden" => Exit::Forbidden,
         _ => Exit::Failure,
     };

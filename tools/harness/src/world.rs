@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_model::{ClusterVersion, ProjectId, Quota, Role};
+use bessemer_model::{ProjectId, Quota, Role};
 use bessemer_service::{GroupRole, Options, Service, SignInPolicy};
 
 use crate::node::TestNode;
@@ -25,10 +25,6 @@ impl World {
 
     pub fn with(quota: Quota) -> World {
         World::over(TestNode::new(), quota)
-    }
-
-    pub fn at_version(version: ClusterVersion) -> World {
-        World::over(TestNode::at_version(version), Quota::default())
     }
 
     fn over(node: Arc<TestNode>, quota: Quota) -> World {

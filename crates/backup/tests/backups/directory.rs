@@ -133,7 +133,7 @@ async fn hourly_backups_never_displace_those_of_a_daily_schedule() {
             }
             if hour % 24 == 0 || hour >= 170 {
                 run_schedule(&upgraded, hour, keep, hour >= 170).await;
-                // Release 0.5.0 sees only these names.
+                // The hourly series does not change which regular backups are kept.
                 assert_eq!(hours(&upgraded, ".scheduled-").await, hours(&daily, "").await);
             }
         }

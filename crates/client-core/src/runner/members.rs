@@ -73,7 +73,7 @@ impl Runner {
         self.client.shared.endpoints.fallback_url()
     }
 
-    /// An empty list, which an older node sends, changes nothing.
+    /// An empty list, from a node that knows no members yet, changes nothing.
     pub(super) fn learn(&self, members: &[String]) {
         if !members.is_empty() {
             self.learned.send_if_modified(|known| {

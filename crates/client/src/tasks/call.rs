@@ -71,7 +71,7 @@ impl<R> Call<R> {
     }
 
     /// With [`unique`](Call::unique), lets the job with the highest number win, such as that of the
-    /// newest upload. It cannot be combined with `replace` or `once`, and needs cluster version 6.
+    /// newest upload. It cannot be combined with `replace` or `once`.
     ///
     /// A higher number than the value has had cancels the older job and its children, also while it
     /// runs or is suspended. The new job starts once the older one has stopped. A job with a lower
@@ -82,7 +82,7 @@ impl<R> Call<R> {
     }
 
     /// Counts each start as `amount`, from 1 to 1,000,000,000, under the function's highest rate.
-    /// That rate may be its own or that of a shared limit. It needs cluster version 6.
+    /// That rate may be its own or that of a shared limit.
     pub fn cost(mut self, amount: u32) -> Call<R> {
         self.task.cost = Some(amount);
         self
@@ -198,7 +198,7 @@ impl Project {
         if count == 0 {
             return Ok(Vec::new());
         }
-        let response = self.submit_or_repeat(request).await?;
+        let response = self.submit_or_wait(request).await?;
         if response.ids.len() != count {
             let detail = format!("The response has {} ids for {count} tasks", response.ids.len());
             return Err(Error {
@@ -210,22 +210,6 @@ impl Project {
         let existed = response.existed.into_iter().chain(std::iter::repeat(false));
         let handles = response.ids.into_iter().zip(existed);
         Ok(handles.map(|(id, existed)| TaskHandle::new(self, id, existed)).collect())
-    }
-
-    /// `checked_arguments` is part of what an idempotency key identifies, and the key's first
-    /// submit may have come from a client that did not set it.
-    async fn submit_or_repeat(
-        &self,
-        mut request: latest::SubmitTasksRequest,
-    ) -> Result<latest::SubmitTasksResponse, Error> {
-        let is_checked = request.tasks.iter().any(|task| task.checked_arguments);
-        match self.submit_or_wait(request.clone()).await {
-            Err(error) if is_checked && error.code == "RetryKeyMismatch" => {
-                request.tasks.iter_mut().for_each(|task| task.checked_arguments = false);
-                self.submit_or_wait(request).await
-            }
-            outcome => outcome,
-        }
     }
 
     /// `accept_unknown` is part of what an idempotency key identifies. It is sent only after a

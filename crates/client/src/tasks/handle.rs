@@ -176,8 +176,7 @@ impl<R> TaskHandle<R> {
         latest::GetTaskResultRequest::default().with_project(self.project.id()).with_task(id)
     }
 
-    /// The result in one request, if the latest try completes soon. A node of 0.5.0 neither waits
-    /// nor names the source.
+    /// The result in one request, if the latest try completes soon.
     async fn quick_result(&self) -> Result<Option<(latest::ResultSource, Bytes)>, Error> {
         // Success is final, so only a deletion since the submit could make a node's own state wrong.
         let request = self.get_result(&self.latest()).with_wait_ms(milliseconds(FIRST_POLL));

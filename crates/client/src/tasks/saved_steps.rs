@@ -24,8 +24,6 @@ const SHORT_VALUE_BYTES_MAX: usize = 200;
 
 pub(super) struct SavedSteps {
     pub run: String,
-    /// An older cluster refuses a step that has a run time.
-    pub accepts_run_ms: bool,
     steps: HashMap<String, SavedStep>,
     /// The long values of the latest pages by their step's name, oldest page first.
     pages: Mutex<VecDeque<HashMap<String, String>>>,
@@ -54,7 +52,7 @@ impl SavedSteps {
             }
             let Some(next) = page.next else {
                 let (run, pages) = (page.run, Mutex::new([values].into()));
-                return Ok(SavedSteps { run, accepts_run_ms: page.accepts_run_ms, steps, pages });
+                return Ok(SavedSteps { run, steps, pages });
             };
             cursor = next;
         }

@@ -107,9 +107,9 @@ impl<S> Context<S> {
         let step = match claim.saved {
             Some(saved) => self.saved().await?.load(&self.attempt, saved).await?,
             None => {
-                let (is_timed, started) = (self.saved().await?.accepts_run_ms, Instant::now());
+                let started = Instant::now();
                 let value = encode(name, RUNNING_STEP.scope(name.to_owned(), work).await?)?;
-                self.save(name, value, is_timed.then(|| milliseconds(started.elapsed()))).await?
+                self.save(name, value, milliseconds(started.elapsed())).await?
             }
         };
         claim.is_kept = true;
@@ -171,16 +171,15 @@ impl<S> Context<S> {
         Ok(step)
     }
 
-    async fn save(&self, name: &str, value: String, run_ms: Option<u64>) -> Result<Step, Failure> {
+    async fn save(&self, name: &str, value: String, run_ms: u64) -> Result<Step, Failure> {
         // A saved step does not run again, so its items must be stored first.
         self.attempt.emitter.flush().await;
         if let Some(store) = &self.attempt.eager {
             return store.save_step(name, value);
         }
         let request = latest::SaveStepRequest::default().with_project(self.project()?.id());
-        let mut request = request.with_task(self.task_id()).with_name(name).with_value(value);
-        request.run_ms = run_ms;
-        self.write(name, request).await
+        let request = request.with_task(self.task_id()).with_name(name).with_value(value);
+        self.write(name, request.with_run_ms(run_ms)).await
     }
 
     async fn begin_wait(

@@ -6,7 +6,7 @@
 use bessemer_engine::read_trigger::{ResultKind, result_kind};
 use bessemer_model::limits::BATCHED_MESSAGES_MAX;
 use bessemer_model::work::{End, Event, Ran, Report};
-use bessemer_model::{AttemptId, ClusterVersion, Failure};
+use bessemer_model::{AttemptId, Failure};
 use bessemer_seam::consensus::Consensus;
 
 use super::{batch, http, queue};
@@ -27,10 +27,6 @@ pub(crate) async fn interpret(
         if let Event::Ended(ran) = &mut report.event {
             let attempt = AttemptId { task: report.task, number: report.attempt };
             messages += read_result(ran, kind(group, attempt).await?);
-            if group.cluster().version < ClusterVersion::V6 {
-                (ran.cause, ran.took.usage) = Default::default();
-                ran.result.iter_mut().for_each(|result| result.throttled_messages.clear());
-            }
         }
         command.push(report);
     }

@@ -5,9 +5,9 @@
 //! Invariants: tasks that were assigned ahead count towards their lane, so an ordinary assignment
 //! always finds a free place; a returned task has no trace of the assignment.
 
-use bessemer_model::Millis;
 use bessemer_model::work::shared::OpenSlot;
 use bessemer_model::work::{Ahead, CodeLimits, CodeSettings, Sharing, TaskState, Terms};
+use bessemer_model::{ClusterVersion, Millis};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::runner::slots::Slot;
@@ -24,15 +24,21 @@ const TASKS_MAX: u32 = 256;
 
 impl RunnerRow {
     /// Whether it is a worker that runs short tasks, and has a lane that could take one more.
-    pub fn may_take_ahead(&self) -> bool {
+    pub fn may_take_ahead(&self, version: ClusterVersion) -> bool {
         let depth = self.ahead.run_time.depth();
-        // The release that understands `Terms::ahead` also added `grace_request`.
         depth > 0
-            && self.capabilities.as_ref().is_some_and(|it| it.grace_request.is_some())
+            && self.understands_ahead(version)
             && !self.lost
             && self.offered() > 0
             && self.held() < TASKS_MAX
             && (self.takes_lone(depth) || self.shared_lanes(depth).next().is_some())
+    }
+
+    /// Every worker that can join at cluster version 7 follows `Terms::ahead`. Version 6 also had
+    /// older workers, and its logs recognize them by their lack of a `grace_request`.
+    fn understands_ahead(&self, version: ClusterVersion) -> bool {
+        version >= ClusterVersion::V7
+            || self.capabilities.as_ref().is_some_and(|it| it.grace_request.is_some())
     }
 
     fn held(&self) -> u32 {

@@ -133,8 +133,9 @@ fn possible(
     else {
         return Ok(None);
     };
+    let version = state.core.cluster.version;
     let fits = runner.incarnation == one.incarnation
-        && if is_ahead { runner.may_take_ahead() } else { runner.has_vacancy() }
+        && if is_ahead { runner.may_take_ahead(version) } else { runner.has_vacancy() }
         && runner.pools.contains(&row.pool)
         && admits(&state.rows, &row.pool, row.project)?;
     let usage = state.work_usage(row.project)?;

@@ -143,12 +143,13 @@ struct Candidate {
     is_deferred: bool,
     /// It has no free place, and its next task cannot be assigned ahead. No other may pass that.
     is_full: bool,
+    version: ClusterVersion,
 }
 
 impl Candidate {
     /// Whether it has no free place, but may get a task ahead.
     fn takes_ahead(&self) -> bool {
-        !self.is_full && !self.row.has_vacancy() && self.row.may_take_ahead()
+        !self.is_full && !self.row.has_vacancy() && self.row.may_take_ahead(self.version)
     }
 }
 
@@ -212,6 +213,7 @@ impl Round {
         let rows = state.rows.list(Table::Row, &prefix, &end_of(&prefix), RUNNERS_MAX + 1)?;
         within(rows.len(), RUNNERS_MAX)?;
         self.spend(rows.len())?;
+        let version = state.core.cluster.version;
         for (key, value) in rows {
             let row = RunnerRow::decode(&value)?;
             let id = RunnerId::new(&*String::from_utf8_lossy(&key[1..]));
@@ -220,14 +222,20 @@ impl Round {
             if row.worker().map(|it| it.project) != fleet {
                 continue;
             }
-            if !row.has_vacancy() && !row.may_take_ahead() {
+            if !row.has_vacancy() && !row.may_take_ahead(version) {
                 self.others.push((id, row));
                 continue;
             }
             let lease = row.joined_at.map(|at| at..=at.after(RUNNER_LEASE).after(RUNNER_MARGIN));
             if lease.is_some_and(|it| it.contains(&state.now())) && !self.unavailable.contains(&id)
             {
-                self.runners.push(Candidate { id, row, is_deferred: false, is_full: false });
+                self.runners.push(Candidate {
+                    id,
+                    row,
+                    is_deferred: false,
+                    is_full: false,
+                    version,
+                });
             } else {
                 // Log time can jump, and the leader may know more by now.
                 self.needs_placer |= row.has_vacancy();

@@ -1,8 +1,8 @@
 //! Tasks that are assigned ahead to a busy worker, and their return.
 
 use bessemer_engine::read_work;
-use bessemer_model::RunnerId;
 use bessemer_model::work::HeldTask;
+use bessemer_model::{ClusterVersion, RunnerId};
 
 use crate::leftovers::say_all;
 use crate::operations::Chance;
@@ -14,7 +14,12 @@ struct Scene(World);
 
 impl Scene {
     fn new(processes: u32, threads: u32) -> Scene {
-        let mut scene = Scene(World::new());
+        Scene::at(ClusterVersion::NEWEST, processes, threads)
+    }
+
+    fn at(version: ClusterVersion, processes: u32, threads: u32) -> Scene {
+        let mut scene = Scene(World::empty());
+        scene.say(&format!("init {version} | project"));
         scene.say("code f workers warm | code g workers warm | code h workers warm | refill");
         scene.say(&format!("clock 1s sharing {threads} worker a {processes} f,g,h"));
         for function in ["f", "g"].repeat(50) {
@@ -159,13 +164,19 @@ fn a_return_of_a_task_that_has_started_is_a_lost_attempt() {
 }
 
 #[test]
-fn a_draining_or_lost_worker_and_one_of_an_older_release_get_none_ahead() {
+fn a_draining_or_lost_worker_gets_none_ahead() {
     let mut scene = Scene::new(1, 1);
     scene.say("submit f a | clock 2s sharing 1 worker a 0 f,g,h | submit f b").holds("a");
     let mut scene = Scene::new(1, 2);
     scene.say("submit f a b c").holds("a b +c").say("lose worker/1/a 1").holds("");
-    let mut scene = Scene::new(1, 1);
-    scene.say("sharing 1 worker a 1 f,g,h | submit f a b").holds("a");
+}
+
+#[test]
+fn a_worker_needs_a_grace_request_for_tasks_ahead_only_at_version_6() {
+    let mut scene = Scene::at(ClusterVersion::V6, 1, 1);
+    scene.say("submit f a b").holds("a +b").complete("a").complete("b");
+    scene.say("sharing 1 worker a 1 f,g,h | submit f c d").holds("c");
+    scene.say("upgrade 7 | submit f e").holds("c +d +e");
 }
 
 /// The worker is faulty too: it returns what it has used, and names wrong assignments.

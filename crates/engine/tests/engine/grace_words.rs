@@ -42,7 +42,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
                 WorkCommand::JoinRunner { capabilities, .. } => {
                     let (known, request) =
                         (capabilities.get_or_insert_default(), GraceRequest { clock, grace });
-                    (known.graces, known.grace_request) = (Some(request.as_fixed()), Some(request));
+                    known.grace_request = Some(request);
                 }
                 WorkCommand::ReportAttempts { reports } => {
                     let Event::Running(took) = &mut reports[0].event else { return None };

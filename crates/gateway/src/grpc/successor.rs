@@ -22,7 +22,7 @@ pub(super) async fn unwrap(service: &Service, report: &mut Report) -> Result<(),
     let attempt = AttemptId { task: report.task, number: report.attempt };
     let Event::Ended(ran) = &mut report.event else { return Ok(()) };
     let Some(result) = &mut ran.result else { return Ok(()) };
-    // Below cluster version 6, and in workers of 0.5.0, the request is still inside the result.
+    // An attempt that started below cluster version 6 still has the token inside its result.
     result.split_successor();
     let Some(successor) = result.successor_request.take() else { return Ok(()) };
     match authorized(service, attempt, &successor).await {

@@ -17,9 +17,9 @@ impl Handler for RedriveRequest {
         if self.source.as_deref() == Some("") {
             return Err(Refusal::Bad("source is empty. Name a queue, or omit it".into()));
         }
-        // Nodes of 0.5.0 return the cursor of a redrive by source with this prefix.
-        let prefix = if self.source.is_some() { "s" } else { "" };
-        let given = self.cursor.strip_prefix(prefix).unwrap_or(&self.cursor);
+        // Nodes of 0.6.0 return the cursor of a redrive by source with this prefix.
+        let given = self.cursor.strip_prefix('s').filter(|_| self.source.is_some());
+        let given = given.unwrap_or(&self.cursor);
         let messages = match (self.only, given) {
             (None, "") => RedriveMessages::All(None),
             (None, text) => RedriveMessages::All(Some(cursor(text)?)),
@@ -34,7 +34,7 @@ impl Handler for RedriveRequest {
         let page = cx.service.redrive(&cx.caller, &cx.project, queue, ask).await?;
         Ok(RedriveResponse {
             messages: page.messages.into_iter().map(shown).collect(),
-            next: page.next.map(|next| format!("{prefix}{}-{}", next.from, next.until)),
+            next: page.next.map(|next| format!("{}-{}", next.from, next.until)),
             size: page.size,
             other_sources: page.others,
         })

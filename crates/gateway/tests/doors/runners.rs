@@ -130,12 +130,12 @@ async fn a_runner_older_than_the_previous_release_is_refused() {
         program_version: release.into(),
         ..Default::default()
     };
-    for capabilities in [None, Some(of("")), Some(of("0.4.0"))] {
+    for capabilities in [None, Some(of("")), Some(of("0.5.0"))] {
         let old = RunnerJoinRequest { capabilities, ..join("a", 1, false) };
         let refused = runners.join(with(TOKEN, old)).await.expect_err("too old");
-        assert!(refused.message().contains("release 0.5.0 or later"), "{refused:?}");
+        assert!(refused.message().contains("release 0.6.0 or later"), "{refused:?}");
     }
-    let previous = RunnerJoinRequest { capabilities: Some(of("0.5.0")), ..join("a", 1, false) };
+    let previous = RunnerJoinRequest { capabilities: Some(of("0.6.0")), ..join("a", 1, false) };
     runners.join(with(TOKEN, previous)).await.expect("it is served");
 }
 

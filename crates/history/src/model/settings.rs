@@ -31,7 +31,7 @@ impl Counters {
             Rules::Sqs => Some(SQS_EXPIRATION_MAX),
             Rules::Native => self.is_ironmq.then_some(MESSAGE_EXPIRATION_MAX),
         };
-        let is_kept = self.keeps_messages && old.options.never_expire;
+        let is_kept = old.options.never_expire;
         let expiration = patch.message_expiration.filter(|it| !is_kept || Some(*it) != longest);
         let dead_letter = dead_letter(name, old.dead_letter.clone(), patch.dead_letter.as_ref());
         let worker = worker(of, old.worker.clone(), patch.worker.as_ref());
@@ -81,7 +81,7 @@ impl Counters {
             settings.message_timeout = SQS_TIMEOUT_DEFAULT;
             settings.message_expiration = SQS_EXPIRATION_DEFAULT;
         } else {
-            settings.options.never_expire = self.keeps_messages && !self.is_ironmq;
+            settings.options.never_expire = !self.is_ironmq;
         }
         settings
     }

@@ -58,8 +58,8 @@ struct Task {
 }
 
 impl Task {
-    /// How long it outlasts a lease that was last renewed at `clock`. The model has neither shared
-    /// processes nor the fixed graces of cluster version 5.
+    /// How long it outlasts a lease that was last renewed at `clock`. The model has no shared
+    /// processes.
     fn grace(&self, clock: Millis) -> u64 {
         let Some(Millis(start)) = self.started_at else { return 0 };
         let run = clock.0.saturating_sub(start).clamp(60_000, 600_000);
@@ -272,7 +272,7 @@ impl Model {
             drop(queue.remove(position));
             return;
         }
-        let is_failure = self.counters.keeps_messages && !task.cancelled;
+        let is_failure = !task.cancelled;
         let is_unlimited = queue.settings.dead_letter.is_none();
         queue.change(position, |message| {
             if is_failure

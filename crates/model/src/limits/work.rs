@@ -65,7 +65,7 @@ pub const TASK_KEY_BYTES_MAX: usize = 255;
 pub const TASK_KEY_QUEUES_MAX: usize = 16;
 /// Maximum count per period in a rate limit. It counts task starts, or their costs.
 pub const START_RATE_COUNT_MAX: u32 = 1_000_000_000;
-/// The same below cluster version 6.
+/// The same in the logs of cluster versions below 6.
 pub const START_RATE_COUNT_V5_MAX: u32 = 1_000_000;
 /// Maximum period of a rate limit on task starts.
 pub const START_RATE_PERIOD_MAX: Millis = Millis::from_secs(86_400);

@@ -19,6 +19,10 @@ const VERSION_BYTES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 64;
 
 /// What a runner reports about itself. Recorded from cluster version 2.
+///
+/// A new capability gets its own flag. Never infer it from another field that the same release
+/// added, because the logs then depend on that coincidence for good. A capability that every runner
+/// of the oldest served release has needs no flag, because the nodes refuse older runners.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Capabilities {
     /// It runs each task in a container.
@@ -99,7 +103,8 @@ impl Capabilities {
         runner.is_some_and(|runner| runner.mixed_concurrency)
     }
 
-    /// Whether a runner understands the response to a batch. The same release added `grace_request`.
+    /// Whether a runner understands the response to a batch, as every runner that can join does.
+    /// The logs of cluster version 6 have older runners, which lack a `grace_request`.
     pub fn runs_batches(runner: Option<&Capabilities>) -> bool {
         runner.is_some_and(|runner| runner.grace_request.is_some())
     }

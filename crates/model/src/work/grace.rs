@@ -36,16 +36,6 @@ pub struct GraceRequest {
     pub grace: Option<Millis>,
 }
 
-impl GraceRequest {
-    /// The closest graces that a cluster at version 5 can give.
-    pub fn as_fixed(self) -> GraceDefaults {
-        GraceDefaults {
-            rerun: self.grace.unwrap_or_default(),
-            at_most_once: self.grace.unwrap_or(DEFAULT_GRACE_MAX),
-        }
-    }
-}
-
 /// How a runner must run one attempt.
 ///
 /// A grace is the time for which the attempt may continue after its runner's lease has expired.

@@ -83,7 +83,6 @@ impl Service {
 
         let (after, pending) = self.await_runners().await?;
         let (addresses, mut warnings) = (after[0].addresses_of(&owner), plan.warnings);
-        warnings.extend(plan.affected.warning());
         let is_undeclared = |address: &&Ipv4Addr| after[0].declaring(**address).next().is_none();
         let undeclared: Vec<&Ipv4Addr> = addresses.iter().filter(is_undeclared).collect();
         if !undeclared.is_empty() {
@@ -287,7 +286,7 @@ impl Service {
             if has_rules { self.affected_workers(project)? } else { Affected::default() };
         let (after, pending) = self.await_runners().await?;
         let blocked = blocked_reason(&after[self.group_number(project)], project);
-        let warnings = blocked.into_iter().chain(affected.warning()).collect();
+        let warnings = Vec::from_iter(blocked);
         let restarting = affected.restarting;
         Ok(EgressChanged { pending, warnings, restarting, ..EgressChanged::default() })
     }

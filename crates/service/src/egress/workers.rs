@@ -15,9 +15,6 @@ use super::snapshot::Snapshot;
 use crate::failure::ServiceError;
 use crate::service::{Service, project_missing};
 
-const CANNOT_CAPTURE: &str = "It cannot capture connections. Upgrade the bessemer program on its \
-    machine, and run `bessemer cluster upgrade` if the cluster's own upgrade is unfinished";
-
 /// How a live worker's connections leave.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EgressWorker {
@@ -36,13 +33,13 @@ impl EgressWorker {
     pub(super) fn of(worker: &RunnerView) -> EgressWorker {
         let report = report_of(worker);
         let used = report.and_then(|report| report.addresses.first());
-        let problem = report.map_or(CANNOT_CAPTURE, |report| &report.problem);
+        let problem = report.map(|report| report.problem.to_string());
         let denied = report.and_then(|report| report.denied.first());
         EgressWorker {
             id: worker.id.clone(),
             address: used.map(|it| it.public),
             holder: used.map(|it| it.detail.to_string()).filter(|name| !name.is_empty()),
-            problem: Some(problem.to_owned()).filter(|text| !text.is_empty()),
+            problem: problem.filter(|text| !text.is_empty()),
             denied: denied.map_or(0, |(_, count)| *count),
             verification: used.and_then(|it| it.verification.clone()),
         }
@@ -87,40 +84,25 @@ pub(crate) fn blocked_workers(
 /// The live workers of a project whose settings are about to become stricter.
 #[derive(Default)]
 pub(super) struct Affected {
-    /// Those that follow the change by themselves.
+    /// They follow the change by themselves.
     pub restarting: Vec<String>,
-    unable: Vec<String>,
     functions: BTreeSet<String>,
 }
 
 impl Affected {
-    pub fn warning(&self) -> Option<String> {
-        (!self.unable.is_empty()).then(|| {
-            format!(
-                "These workers cannot capture connections, and get no more tasks: {}. Upgrade the \
-                 bessemer program on their machines, and finish the cluster's own upgrade",
-                listed(&self.unable)
-            )
-        })
-    }
-
     /// Rejects first addresses that would keep running workers from their tasks: `SettingInvalid`.
     pub fn check(&self, first: &Snapshot, addresses: &BTreeSet<Ipv4Addr>) -> Result<(), Rejection> {
         let mut declaring = addresses.iter().flat_map(|address| first.declaring(*address));
         let has_holder = declaring.any(|(runner, _)| runner.is_of_node());
-        let why = match self.warning() {
-            Some(warning) => warning,
-            None if has_holder || self.restarting.is_empty() => return Ok(()),
-            None => format!(
-                "No live node declares {}, so these workers would get no more tasks: {}. Add an \
-                 address to a node's egress_addresses first",
-                listed(addresses),
-                listed(&self.restarting)
-            ),
-        };
+        if has_holder || self.restarting.is_empty() {
+            return Ok(());
+        }
         Err(Rejection::setting(format!(
-            "{why}. The workers run the functions {}. To assign anyway, give --yes, or `force` in \
-             the API",
+            "No live node declares {}, so these workers would get no more tasks: {}. Add an \
+             address to a node's egress_addresses first. The workers run the functions {}. To \
+             assign anyway, give --yes, or `force` in the API",
+            listed(addresses),
+            listed(&self.restarting),
             listed(&self.functions)
         )))
     }
@@ -136,11 +118,7 @@ impl Service {
                 (read_workers::of_project(rows, number)?, Affected::default());
             let coverage = Coverage::read(rows, number, &workers)?;
             for worker in workers.iter().filter(|worker| worker.slots > 0) {
-                let names = match report_of(worker) {
-                    Some(_) => &mut found.restarting,
-                    None => &mut found.unable,
-                };
-                names.push(name_of(&worker.id).to_owned());
+                found.restarting.push(name_of(&worker.id).to_owned());
                 found.functions.extend(coverage.functions(&worker.id).map(ToString::to_string));
             }
             Ok::<_, Fault>(found)

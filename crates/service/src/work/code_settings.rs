@@ -45,12 +45,7 @@ const SETTINGS: &[Setting] = &[
     setting!("writable_root", program.writable_root, IronUpload::Replaces),
     setting!("config", program.config, IronUpload::Replaces),
     setting!("concurrency_max", scheduling.concurrency_max, IronUpload::Replaces),
-    // Clients of 0.5.0 send 0 if they give no value, so a 0 replaces another only by `Keep::except`.
-    Setting {
-        is_set: |settings| settings.scheduling.retries() > 0,
-        copy: |to, from| to.scheduling.retries = from.scheduling.retries.or(to.scheduling.retries),
-        ..setting!("retries", scheduling.retries, IronUpload::Replaces)
-    },
+    setting!("retries", scheduling.retries, IronUpload::Replaces),
     setting!("retry_delay_ms", scheduling.retry_delay, IronUpload::Replaces),
     setting!("retry_delay_max_ms", scheduling.retry_delay_max, IronUpload::Replaces),
     setting!("priority", scheduling.priority, IronUpload::Replaces),
@@ -398,6 +393,16 @@ mod tests {
         assert_eq!(merged.program.secrets, ["A".into()]);
         assert_eq!(merged.program.env, [("C".into(), "3".into()), ("S".into(), "plain".into())]);
         assert_eq!(dropped(&full(), &merged), ["secrets.S"]);
+    }
+
+    #[test]
+    fn zero_retries_replace_the_kept_count_and_are_kept_themselves() {
+        let mut given = CodeSettings::default();
+        given.scheduling.retries = Some(0);
+        let merged = Keep::default().merge(&full(), given);
+        assert_eq!((merged.scheduling.retries, dropped(&full(), &merged).len()), (Some(0), 0));
+        let next = Keep::default().merge(&merged, CodeSettings::default());
+        assert_eq!(next.scheduling.retries, Some(0));
     }
 
     #[test]

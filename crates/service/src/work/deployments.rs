@@ -16,9 +16,7 @@ use bessemer_model::work::application::{ApplicationUpdate, OwnedResource, Resour
 use bessemer_model::work::deployment::{
     ChangeAction, DeploymentChange, DeploymentKind, DeploymentReport,
 };
-use bessemer_model::{
-    ClusterVersion, CodeName, Command, Millis, ProjectId, Rejection, WorkCommand,
-};
+use bessemer_model::{CodeName, Command, Millis, ProjectId, Rejection, WorkCommand};
 use bessemer_seam::kv::KvRead;
 
 use super::release_pauses::pause_command;
@@ -243,8 +241,7 @@ impl Service {
             let mut plan = history.plan(view.as_ref(), target)?;
             plan.since = undone_since(view.as_ref(), &history, target, &plan)?;
             // Workers keep the triggers of the release that they run.
-            let can_pause = self.version_of(project) >= ClusterVersion::V6
-                && !history.is_for_workers(view.as_ref(), target.number)?;
+            let can_pause = !history.is_for_workers(view.as_ref(), target.number)?;
             let wanted =
                 if can_pause { std::mem::take(&mut plan.pauses) } else { Default::default() };
             plan.pauses.clear();

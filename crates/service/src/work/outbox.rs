@@ -1,7 +1,7 @@
 //! Takes the reports of applications' transactional outboxes.
 
 use bessemer_model::work::outbox::{ERROR_BYTES_MAX, OutboxReport};
-use bessemer_model::{ClusterVersion, ProjectId, Rejection, WorkCommand};
+use bessemer_model::{ProjectId, Rejection, WorkCommand};
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
@@ -16,7 +16,6 @@ impl Service {
         mut report: OutboxReport,
     ) -> Result<(), ServiceError> {
         if let Some(status) = &mut report.status {
-            status.is_continuous &= self.version_of(project) >= ClusterVersion::V6;
             let ends = (0..=ERROR_BYTES_MAX.min(status.error.len())).rev();
             status.error =
                 ends.into_iter().find_map(|end| status.error.get(..end)).unwrap_or_default().into();

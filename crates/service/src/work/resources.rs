@@ -80,15 +80,6 @@ impl<'a> PoolSupply<'a> {
         missing_architecture(&self.all, self.pool, needs.architecture)
             .or_else(|| missing_mounts(&self.all, project, self.pool, &needs.mounts))
             .or_else(|| self.misfit(wanted))
-            .or_else(|| self.too_old_for_batches().filter(|_| needs.batches))
-    }
-
-    fn too_old_for_batches(&self) -> Option<String> {
-        let pool = self.pool;
-        let mut own = self.all.iter().filter(|it| !it.lost && it.pools.contains(pool)).peekable();
-        let are_old = own.peek().is_some()
-            && own.all(|runner| !Capabilities::runs_batches(runner.capabilities.as_ref()));
-        are_old.then(|| format!("The runners of pool {pool} are too old for batches. Upgrade them"))
     }
 
     /// Why even an idle runner would not take the task.
@@ -177,9 +168,7 @@ pub(crate) fn missing_mounts(
     if known.clone().next().is_none() || known.clone().any(|it| needs.are_met_by(it)) {
         return None;
     }
-    let Some(volumes) = &needs.volumes else {
-        return Some(format!("The runners of pool {pool} are too old for shm_mib. Upgrade them"));
-    };
+    let volumes = needs.volumes.as_ref()?;
     let grants = Vec::from_iter(known.flat_map(|it| it?.volumes.clone()).flatten());
     Some(match volumes.first_missing(&grants) {
         Some(name) => format!(

@@ -7,8 +7,8 @@ use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView};
 use bessemer_model::work::{CodeRef, CodeSettings, Program, Upload};
 use bessemer_model::{
-    ClusterVersion, CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request,
-    ScopedAction, WorkCommand, WorkOutcome,
+    CodeId, CodeName, Command, Outcome, PackageId, ProjectId, Rejection, Request, ScopedAction,
+    WorkCommand, WorkOutcome,
 };
 
 use super::code_settings::{Keep, dropped};
@@ -98,17 +98,9 @@ impl Service {
         new: NewRevision<'_>,
         key: Option<&str>,
     ) -> Result<Revised, ServiceError> {
-        let NewRevision { name, mut settings, mut upload, package, mut keep } = new;
+        let NewRevision { name, mut settings, mut upload, package, keep } = new;
         let allowed = caller.may_do(ScopedAction::Deploy, project, name.as_str());
         self.audit_if_denied(caller, project, "put_code", &name, allowed).await?;
-        // The idempotency key covers it as it was given, whatever the cluster's version.
-        let keep_intent = keep.as_ref().map(|keep| format!("keep {}", keep.except.join("\0")));
-        if self.version_of(project) < ClusterVersion::V6 {
-            if settings.scheduling.is_pinned() {
-                keep.iter_mut().for_each(|keep| keep.except.push("revision_policy".into()));
-            }
-            crate::version_5::lower_settings(&mut settings);
-        }
         if let PackageChange::New(package) = package {
             // The command is authorized too, but a forbidden upload must not store its package.
             let allowed =
@@ -133,7 +125,8 @@ impl Service {
             let intent = format!("package from {} {code}", revision.unwrap_or(0));
             request = derived(request, &intent, put(&name, settings.clone(), upload.clone()));
         }
-        if let Some((keep, intent)) = keep.zip(keep_intent) {
+        if let Some(keep) = keep {
+            let intent = format!("keep {}", keep.except.join("\0"));
             if let Some(previous) = &previous {
                 settings = kept(&keep, previous, settings, &mut upload);
             }

@@ -15,8 +15,8 @@ use bessemer_model::work::task_group::{
     GroupLink, GroupOutcome, GroupRef, GroupState, OWN_GROUP, TaskGroupCommand, TaskGroupId,
 };
 use bessemer_model::{
-    ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, ProjectId, Rejection, Role,
-    WorkCommand, WorkOutcome,
+    CodeName, Command, Millis, NotDone, Outcome, ProjectId, Rejection, Role, WorkCommand,
+    WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -36,12 +36,9 @@ impl Service {
         &self,
         caller: &Caller,
         project: &ProjectId,
-        mut command: TaskGroupCommand,
+        command: TaskGroupCommand,
         key: Option<&str>,
     ) -> Result<(GroupOutcome, Option<GroupRow>), ServiceError> {
-        if self.version_of(project) < ClusterVersion::V6 {
-            crate::version_5::lower_group(&mut command);
-        }
         // The idempotency key covers the name as it was given, and not the id.
         let mut request =
             keyed(project, Command::Work(WorkCommand::TaskGroup(command.into())), key);

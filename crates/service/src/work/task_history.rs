@@ -3,9 +3,7 @@
 use bessemer_engine::read_history::{self, FunctionHistory};
 use bessemer_engine::read_work;
 use bessemer_model::work::CodeRef;
-use bessemer_model::{
-    AuditClass, ClusterVersion, Command, ProjectId, ScopedAction, TaskId, WorkCommand,
-};
+use bessemer_model::{AuditClass, Command, ProjectId, ScopedAction, TaskId, WorkCommand};
 
 use super::BulkOutcome;
 use crate::audit::Change;
@@ -46,9 +44,7 @@ impl Service {
             }
             _ => return Ok(()),
         };
-        let version = self.groups.of_project(project).consensus.cluster().version;
-        if policy.keep_successes.or(policy.keep_failures).is_none() || version < ClusterVersion::V6
-        {
+        if policy.keep_successes.or(policy.keep_failures).is_none() {
             return Ok(());
         }
         let name = match code {

@@ -10,8 +10,8 @@ use bessemer_engine::{Fault, read_log};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::{CodeRef, End, Headers, NewTask, TaskState};
 use bessemer_model::{
-    AuditClass, ClusterVersion, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId,
-    Rejection, ScopedAction, TaskId, WorkCommand, WorkOutcome,
+    AuditClass, CodeName, Command, Millis, NotDone, Outcome, PoolName, ProjectId, Rejection,
+    ScopedAction, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 
@@ -116,12 +116,9 @@ impl Service {
         &self,
         caller: &Caller,
         project: &ProjectId,
-        mut tasks: Vec<NewTask>,
+        tasks: Vec<NewTask>,
         key: Option<&str>,
     ) -> Result<Vec<(TaskId, bool)>, ServiceError> {
-        if self.version_of(project) < ClusterVersion::V6 {
-            tasks.iter_mut().for_each(crate::version_5::lower_task);
-        }
         submitted_each(self.work(caller, project, WorkCommand::SubmitTasks { tasks }, key).await?)
     }
 

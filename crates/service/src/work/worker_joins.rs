@@ -12,8 +12,7 @@ use bessemer_model::work::worker::WorkerOffer;
 use bessemer_model::work::worker_version::WorkerVersion;
 use bessemer_model::work::{Capabilities, Event, Grant, Offer, Ran, Report};
 use bessemer_model::{
-    ClusterVersion, CodeName, NotDone, Permission, Permissions, Rejection, RunnerId, ScopedAction,
-    TokenId,
+    CodeName, NotDone, Permission, Permissions, Rejection, RunnerId, ScopedAction, TokenId,
 };
 
 use crate::caller::{Caller, Denial, Principal};
@@ -57,20 +56,12 @@ pub(crate) struct Worker {
 
 impl Service {
     /// The only group that the caller may join, and whether its project has egress settings; `None`
-    /// for one of the cluster's runners. Refuses: `Forbidden`, and `SettingInvalid` under egress
-    /// settings below cluster version 6.
+    /// for one of the cluster's runners. Refuses: `Forbidden`.
     pub fn worker_group(&self, caller: &Caller) -> Result<Option<(usize, bool)>, ServiceError> {
         let Some(project) = caller.project() else { return Ok(None) };
         let worker = self.worker(caller)?;
         let has_egress =
             self.look(project, |rows| read_egress::project(rows, worker.project))?.is_some();
-        if has_egress
-            && self.groups.of_project(project).consensus.cluster().version < ClusterVersion::V6
-        {
-            let why = "This project has egress settings, which workers can follow only in an \
-                       upgraded cluster. Ask an operator to run `bessemer cluster upgrade`";
-            return Err(Rejection::setting(why).into());
-        }
         Ok(Some((worker.group, has_egress)))
     }
 

@@ -18,5 +18,4 @@ mod push_delivery;
 mod queue_access;
 mod schedules;
 mod secrets;
-mod upgrade;
 mod waits;

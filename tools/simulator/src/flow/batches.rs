@@ -23,26 +23,19 @@ const CALLS_MAX: u32 = 2;
 const WAIT: Millis = Millis(500);
 
 impl Client {
-    /// From cluster version 6, submits bursts of tasks until virtual time `until`. A few of them
-    /// crash every call that they are in.
+    /// Submits bursts of tasks until virtual time `until`. A few of them crash every call that they
+    /// are in.
     pub(super) async fn use_batches(mut self, until: Duration) {
-        let mut exists = false;
+        self.work(put_function()).await;
         while self.workload.sim.now() < until {
             self.sleep(2_000).await;
-            exists = exists || self.work(put_function()).await.is_some();
-            if exists {
-                let tasks = (0..self.rng.between(1, 9)).map(|_| {
-                    let (id, key) =
-                        (self.workload.uid().to_string(), *self.rng.pick(&["", "", "k"]));
-                    let crashes = self.rng.chance(50_000);
-                    new_task(
-                        CODE,
-                        &json!({"id": id, "key": key, "batched": true, "crashes": crashes}),
-                    )
-                });
-                let tasks = tasks.collect();
-                self.work(WorkCommand::SubmitTasks { tasks }).await;
-            }
+            let tasks = (0..self.rng.between(1, 9)).map(|_| {
+                let (id, key) = (self.workload.uid().to_string(), *self.rng.pick(&["", "", "k"]));
+                let crashes = self.rng.chance(50_000);
+                new_task(CODE, &json!({"id": id, "key": key, "batched": true, "crashes": crashes}))
+            });
+            let tasks = tasks.collect();
+            self.work(WorkCommand::SubmitTasks { tasks }).await;
         }
     }
 

@@ -255,7 +255,7 @@ impl<'a> Replay<'a> {
             && task.retry < RETRIES
             && task.hint != Some(RetryHint::Never);
         let again = task.again.filter(|again| !tasks[again].is_manual);
-        // Without `retries`, a hinted delay gets a retry only from cluster version 6.
+        // Without `retries`, a hinted delay still gets a retry.
         let has_asked = task.code == QUEUED && matches!(task.hint, Some(RetryHint::After(_)));
         let is_right = has_asked || again.is_some() == is_due;
         findings.require(is_right, || format!("{id} has wrong retries: {task:?}"));

@@ -61,9 +61,8 @@ impl Client {
         self.declare_jobs().await;
         self.declare_costs().await;
         let mut submitted: Vec<(TaskId, NewTask)> = Vec::new();
-        let mut has_costs = false;
+        self.join_second_limit().await;
         while self.workload.sim.now() < until {
-            has_costs = has_costs || self.join_second_limit().await;
             let tasks = Vec::from_iter((0..3).map(|_| {
                 let (id, (key, _)) = (self.workload.uid().to_string(), self.rng.pick(&KEYS));
                 let mut task =
@@ -72,7 +71,7 @@ impl Client {
                 if *self.rng.pick(&[true, false, false, false]) {
                     task.options.inherited_key = std::mem::take(&mut task.options.key);
                 }
-                task.options.cost.amount = has_costs.then(|| costs::any(&mut self.rng));
+                task.options.cost.amount = Some(costs::any(&mut self.rng));
                 // Few ids, so that they also move from task to task.
                 let early_id = EarlyId([self.rng.below(40) as u8; 11]);
                 task.options.early_id = Some(early_id).filter(|id| id.0[0] < 10);
@@ -86,7 +85,7 @@ impl Client {
                 self.work_there(WorkCommand::SubmitTasks { tasks: vec![again] }).await;
             }
             self.run_jobs().await;
-            self.compete_for_tokens(has_costs).await;
+            self.compete_for_tokens().await;
             self.sleep(1_200).await;
         }
         let own = project(self.workload.groups());

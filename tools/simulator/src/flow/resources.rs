@@ -37,12 +37,10 @@ const CODES: [Needs; 3] = [
     Needs { code: "wide", cores: RUNNER_CORES, devices: 0, has_volume: false },
 ];
 
-pub(super) fn offered(is_v6: bool) -> RunnerResources {
+pub(super) fn offered() -> RunnerResources {
     let mut offered = RunnerResources::memory(RUNNER_MEMORY_MIB, None);
-    if is_v6 {
-        offered.total.set(&Resource::Cpu, RUNNER_CORES * Cpus::ONE.0);
-        offered.total.set(&Resource::Device(DEVICE.into()), RUNNER_DEVICES);
-    }
+    offered.total.set(&Resource::Cpu, RUNNER_CORES * Cpus::ONE.0);
+    offered.total.set(&Resource::Device(DEVICE.into()), RUNNER_DEVICES);
     offered
 }
 
@@ -82,27 +80,20 @@ impl Needs {
 }
 
 impl Client {
-    /// From cluster version 6, submits bursts of tasks until virtual time `until`.
+    /// Submits bursts of tasks until virtual time `until`.
     pub(super) async fn request_resources(mut self, until: Duration) {
-        let mut created = 0;
+        for needs in &CODES {
+            let (name, settings) = (CodeName::new(needs.code), needs.settings());
+            self.work(WorkCommand::PutCode { name, settings, upload: Box::default() }).await;
+        }
         while self.workload.sim.now() < until {
             self.sleep(5_000).await;
-            while let Some(needs) = CODES.get(created) {
-                let (name, settings) = (CodeName::new(needs.code), needs.settings());
-                let put = WorkCommand::PutCode { name, settings, upload: Box::default() };
-                if self.work(put).await.is_none() {
-                    break;
-                }
-                created += 1;
-            }
-            if created == CODES.len() {
-                let tasks = (0..self.rng.between(3, 9)).map(|_| {
-                    let payload = json!({"id": self.workload.uid().to_string()});
-                    new_task(self.rng.pick(&CODES).code, &payload)
-                });
-                let tasks = tasks.collect();
-                self.work(WorkCommand::SubmitTasks { tasks }).await;
-            }
+            let tasks = (0..self.rng.between(3, 9)).map(|_| {
+                let payload = json!({"id": self.workload.uid().to_string()});
+                new_task(self.rng.pick(&CODES).code, &payload)
+            });
+            let tasks = tasks.collect();
+            self.work(WorkCommand::SubmitTasks { tasks }).await;
         }
     }
 }

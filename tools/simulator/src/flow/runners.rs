@@ -74,7 +74,7 @@ impl Client {
     }
 
     async fn join(&mut self, runner: &RunnerId, boot: u64, stopping: bool) {
-        let join = |is_v6: bool| WorkCommand::JoinRunner {
+        let join = WorkCommand::JoinRunner {
             runner: runner.clone(),
             boot,
             seen: boot - 1,
@@ -84,8 +84,8 @@ impl Client {
                 None => vec![pool(), PoolName::new(RESTRICTED)],
             },
             capabilities: Some(Capabilities {
-                resources: Some(resources::offered(is_v6)),
-                volumes: is_v6.then(|| resources::grants(runner)),
+                resources: Some(resources::offered()),
+                volumes: Some(resources::grants(runner)),
                 handlers: true,
                 concurrent_instances: true,
                 architecture: super::architectures::of(runner),
@@ -94,20 +94,16 @@ impl Client {
                 stopping,
                 transient: true,
                 worker: super::workers::offer(runner, boot),
-                egress: super::egress::report(runner, boot).filter(|_| is_v6),
+                egress: super::egress::report(runner, boot),
                 ..Capabilities::default()
             }),
         };
-        // Below cluster version 6, this is rejected.
-        if !self.send_as_runner(join(true)).await {
-            self.send_as_runner(join(false)).await;
-        }
+        self.send_as_runner(join).await;
     }
 
-    /// False if it was rejected.
-    pub(super) async fn send_as_runner(&mut self, command: WorkCommand) -> bool {
+    pub(super) async fn send_as_runner(&mut self, command: WorkCommand) {
         let (project, command) = (ProjectId::new(""), Command::Work(command));
-        self.propose(Request { project, retry: None, origin: None, command }).await.is_some()
+        self.propose(Request { project, retry: None, origin: None, command }).await;
     }
 
     /// A worker that completes returns its payload as its result.
@@ -151,33 +147,17 @@ impl Client {
                 ended(End::Complete, None, Some(Box::new(result)))
             }
         };
-        let reports = |end| {
-            let report =
-                |event| Report { task, attempt, runner: runner.clone(), incarnation, event };
-            WorkCommand::ReportAttempts {
-                reports: vec![report(Event::Running(Took::default())), report(end)],
+        let end = match end {
+            Event::Ended(ran @ Ran { end: End::Error, .. }) if payload.get("id").is_some() => {
+                let causes = [Cause::Raised, Cause::Raised, Cause::Throttled, Cause::Killed];
+                Event::Ended(Ran { cause: Some(*self.rng.pick(&causes)), ..ran })
             }
+            Event::Lost if runner.as_worker().is_some() => Event::LostBy(LossCause::Tunnel),
+            end => end,
         };
-        if let (Event::Ended(ran @ Ran { end: End::Error, .. }), Some(_)) =
-            (&end, payload.get("id"))
-        {
-            let cause = Some(*self.rng.pick(&[
-                Cause::Raised,
-                Cause::Raised,
-                Cause::Throttled,
-                Cause::Killed,
-            ]));
-            // Below cluster version 6, this is rejected.
-            if self.send_as_runner(reports(Event::Ended(Ran { cause, ..ran.clone() }))).await {
-                return;
-            }
-        }
-        // So is this.
-        let tunnel_lost = reports(Event::LostBy(LossCause::Tunnel));
-        let has_tunnel = end == Event::Lost && runner.as_worker().is_some();
-        if !has_tunnel || !self.send_as_runner(tunnel_lost).await {
-            self.send_as_runner(reports(end)).await;
-        }
+        let report = |event| Report { task, attempt, runner: runner.clone(), incarnation, event };
+        let reports = vec![report(Event::Running(Took::default())), report(end)];
+        self.send_as_runner(WorkCommand::ReportAttempts { reports }).await;
     }
 }
 

@@ -93,18 +93,12 @@ fn ended(cause: Option<Cause>) -> Event {
 }
 
 impl Client {
-    /// From cluster version 6, submits jobs until virtual time `until`. Returns when all tasks of
-    /// the project have ended.
+    /// Submits jobs until virtual time `until`. Returns when all tasks of the project have ended.
     pub(super) async fn supersede_jobs(mut self, until: Duration) {
         let create = Command::CreateProject { name: "superseding".into(), quota: Quota::default() };
         self.send_for_documents(create, None).await;
         for name in [ON_FAILURE, ON_CANCEL, PART, JOB] {
-            while self.work_on_documents(put_function(name), None).await.is_none() {
-                if self.workload.sim.now() >= until {
-                    return;
-                }
-                self.sleep(2_000).await;
-            }
+            self.work_on_documents(put_function(name), None).await;
         }
         join_all(DOCUMENTS.map(|document| self.fork().upload(document, until))).await;
         loop {

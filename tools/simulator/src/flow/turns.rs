@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bessemer_history::event::Applied;
-use bessemer_model::{
-    ClusterCommand, ClusterVersion, Command, Outcome, TaskId, WorkCommand, WorkOutcome,
-};
+use bessemer_model::{Command, Outcome, TaskId, WorkCommand, WorkOutcome};
 use serde_json::json;
 
 use super::check::Findings;
@@ -37,23 +35,17 @@ impl Client {
 }
 
 pub(super) fn check(log: &[Applied], findings: &mut Findings) {
-    let (mut is_v6, mut started, mut cancelled) = (false, BTreeSet::new(), BTreeSet::new());
-    // For each task, all tasks of its command, if that was first applied at version 6.
-    let mut commands = BTreeMap::<TaskId, Option<&[TaskId]>>::new();
+    let (mut started, mut cancelled) = (BTreeSet::new(), BTreeSet::new());
+    // For each task, all tasks of its command.
+    let mut commands = BTreeMap::<TaskId, &[TaskId]>::new();
     for Applied { request, answer, .. } in log {
         match (&request.command, answer) {
-            (Command::InitGroup { cluster_version, .. }, Ok(_)) => {
-                is_v6 |= *cluster_version >= ClusterVersion::V6.0;
-            }
-            (Command::Cluster(ClusterCommand::Upgrade { to }), Ok(_)) => {
-                is_v6 |= *to >= ClusterVersion::V6;
-            }
             (
                 Command::Work(WorkCommand::SubmitTasks { tasks }),
                 Ok(Outcome::Work(WorkOutcome::Submitted { ids })),
             ) if request.project == project() && tasks[0].code.as_str() == BUSY => {
                 for id in ids {
-                    commands.entry(*id).or_insert(is_v6.then_some(&ids[..]));
+                    commands.entry(*id).or_insert(&ids[..]);
                 }
             }
             (Command::Work(WorkCommand::CancelTask { task }), Ok(_)) => {
@@ -64,7 +56,7 @@ pub(super) fn check(log: &[Applied], findings: &mut Findings) {
                 Ok(Outcome::Work(WorkOutcome::Assigned { attempts })),
             ) => {
                 for (one, _) in assignments.iter().zip(attempts).filter(|it| it.1.is_some()) {
-                    if let Some(Some([backlog @ .., single])) = commands.get(&one.task)
+                    if let Some([backlog @ .., single]) = commands.get(&one.task)
                         && attempts.iter().all(Option::is_some)
                         && !started.contains(single)
                         && !cancelled.contains(single)

@@ -105,7 +105,7 @@ struct Entries {
     /// Decides what the receivers do. `None` in a run without this workload.
     seed: Option<u64>,
     history: History,
-    /// The push queues have the defaults of cluster version 6 instead of an error queue.
+    /// The push queues keep their failed messages instead of having an error queue.
     keeps_failed: bool,
     notifies: bool,
     notices: Vec<notify::Notice>,

@@ -2,7 +2,7 @@
 
 use bessemer_model::alert::{AlertDirection, AlertKind, AlertRule, AlertsPatch};
 use bessemer_model::push::{PushKind, PushPatch, Subscriber, SubscribersPatch};
-use bessemer_model::{ClusterVersion, DeadLetterPatch, Millis, QueuePatch, Quota};
+use bessemer_model::{DeadLetterPatch, Millis, QueuePatch, Quota};
 use bessemer_service::{Caller, PackageChange};
 
 use super::clients::change;
@@ -30,8 +30,7 @@ pub async fn set_up(workload: &Workload, has_chain: bool, rng: &mut Rng) {
         history.has_chain = has_chain;
         history.subscriptions.extend(STEADY.map(|(source, name)| subscription(source, name, 0)));
     }
-    let version = change(workload, rng, |service, _| async move { Ok(service.cluster_version()) });
-    let keeps_failed = version.await >= Some(ClusterVersion::V6) && rng.chance(500_000);
+    let keeps_failed = rng.chance(500_000);
     workload.record.push.lock().keeps_failed = keeps_failed;
     for project in [push_project(), jobs_project()] {
         let create = change(workload, rng, |service, key| {

@@ -74,8 +74,9 @@ impl Removal {
         is_direct && !runner.configured.iter().any(|address| self.remaining.contains(address))
     }
 
-    fn listing(&self, is_listed: impl Fn(&RunnerAddresses) -> bool) -> Option<String> {
-        let listed = Vec::from_iter(self.runners.values().filter(|runner| is_listed(runner)));
+    fn stranded_table(&self) -> Option<String> {
+        let listed =
+            Vec::from_iter(self.runners.values().filter(|runner| self.is_stranded(runner)));
         let rows = listed.iter().map(|RunnerAddresses { name, project, configured, .. }| {
             let kind = if project.is_empty() { "runner" } else { "worker" };
             let configured = configured.join(",");
@@ -86,23 +87,17 @@ impl Removal {
 
     /// Writes to standard error what the operator must do now that the node is gone.
     pub fn report(&self) {
-        if let Some(listing) = self.listing(|runner| self.is_stranded(runner)) {
+        if let Some(listing) = self.stranded_table() {
             warn(&format!(
                 "these workers and runners are configured with no remaining node. They continue at \
                  addresses that they have learned, if they can reach those, but may not find the \
                  cluster after a restart. Update their BESSEMER_URL or `nodes`:\n{listing}"
             ));
         }
-        if let Some(listing) = self.listing(|runner| runner.configured.is_empty()) {
-            warn(&format!(
-                "these workers and runners are of an earlier release, which neither reports nor \
-                 learns addresses. Check that they are configured with a remaining node:\n{listing}"
-            ));
-        }
         if !self.unasked.is_empty() {
             warn(&format!(
                 "workers and runners that use node {} were not checked, because it is unreachable \
-                 from here or runs an earlier release",
+                 from here",
                 self.unasked.join(" or ")
             ));
         }

@@ -18,7 +18,7 @@ use bessemer_wire_core::v1::{
 };
 
 use super::search::{
-    Content, EndTimes, Filters, StateFilter, hint_missing_code, is_selected, last_try, with_states,
+    Content, EndTimes, Filters, StateFilter, hint_missing_code, last_try, with_states,
 };
 use crate::commands::output::{moment, print, show};
 
@@ -421,9 +421,7 @@ pub(super) async fn all_matches(
     let (paging, mut not_due, mut groups) = (Paging::ALL, 0, BTreeSet::new());
     let mut unfinished = BTreeSet::new();
     let found = paging.fetch(async |previous, per_page| {
-        let mut page =
-            session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
-        page.tasks.retain(|task| is_selected(&request, task));
+        let page = session.call(ListTasksRequest { previous, per_page, ..request.clone() }).await?;
         not_due += page.tasks.iter().filter(|task| is_not_due(task)).count();
         groups.extend(page.tasks.iter().filter_map(|task| task.group.clone()));
         for Task { id, original, .. } in page.tasks.iter().filter(|it| it.ended_at_ms.is_none()) {

@@ -140,11 +140,6 @@ pub(super) fn with_states(request: ListTasksRequest, filters: &[StateFilter]) ->
     ListTasksRequest { states: states.collect(), suspended, ..request }
 }
 
-/// An older node ignores `suspended`, which must not widen a bulk action to every delayed task.
-pub(super) fn is_selected(request: &ListTasksRequest, task: &Task) -> bool {
-    !request.suspended || task.state() != TaskState::Delayed || task.wait.is_some()
-}
-
 /// The state of a task as people see it.
 pub fn state_word(task: &Task) -> &'static str {
     if task.wait.is_some() { SUSPENDED } else { task.state().word() }

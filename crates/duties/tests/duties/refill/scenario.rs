@@ -4,8 +4,7 @@
 //!
 //! The states avoid three cases in which refill and the placer are both right, but may differ:
 //! - A task is older than one before it of the same code package, priority and pool, because of a
-//!   delay, or of keys before version 6. Refill reads only the first task, and the placer one for
-//!   each vacancy.
+//!   delay. Refill reads only the first task, and the placer one for each vacancy.
 //! - A task has an old revision of a warm code package. Refill prefers the runners that are warm
 //!   for that revision, and the placer those that are warm for the newest.
 //! - A runner is silent, which refill judges by log time and the placer by the leader's clock.
@@ -24,7 +23,6 @@ use bessemer_model::{
     ClusterVersion, CodeName, Command, Millis, NewMessage, NodeId, PoolName, ProjectId, QueueName,
     QueuePatch, QueueWorker, Quota, Rejection, RunnerId, WorkCommand, WorkerPatch,
 };
-use bessemer_seam::consensus::Consensus;
 
 use super::node::Node;
 
@@ -126,17 +124,13 @@ pub struct Scenario {
     projects: Vec<String>,
     codes: Vec<Code>,
     runners: Vec<Runner>,
-    /// The code packages with keys whose tasks were submitted.
-    submitted: BTreeSet<CodeName>,
 }
 
 impl Scenario {
     pub fn new(seed: u64, version: ClusterVersion) -> Scenario {
         let mut rng = Rng(seed);
         let features = FEATURES.iter().filter(|(_, percent)| rng.percent(*percent));
-        // Before version 6, refill gives an image to a host if no runner has containers.
-        let is_compared = |feature: &Feature| *feature != Images || version >= ClusterVersion::V6;
-        let features = features.map(|(feature, _)| *feature).filter(is_compared).collect();
+        let features = features.map(|(feature, _)| *feature).collect();
         let projects = Vec::from_iter((1..=rng.between(1, 3)).map(|number| format!("p{number}")));
         let mut scenario = Scenario {
             node: Node::new(version),
@@ -146,7 +140,6 @@ impl Scenario {
             projects: projects.clone(),
             codes: Vec::new(),
             runners: Vec::new(),
-            submitted: BTreeSet::new(),
         };
         projects.iter().for_each(|project| scenario.add_project(project));
         for number in 1..=scenario.rng.between(1, 4) {
@@ -342,11 +335,6 @@ impl Scenario {
             let messages = vec![message; self.rng.between(1, 3) as usize];
             let queue = QueueName::new(code.name.as_str());
             self.node.apply(&code.project, Command::PostMessages { queue, messages }).unwrap();
-            return;
-        }
-        // Before version 6, the ages of tasks with keys stay in order only if they are the same.
-        let is_v6 = self.node.cluster().version >= ClusterVersion::V6;
-        if code.has_keys && !is_v6 && !self.submitted.insert(code.name.clone()) {
             return;
         }
         let count = if code.has_keys { self.rng.between(6, 12) } else { self.rng.between(1, 4) };

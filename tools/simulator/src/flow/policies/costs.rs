@@ -1,6 +1,6 @@
 //! A second shared limit, whose rate counts the costs of tasks, and its checker.
 //!
-//! From cluster version 6, one function has both limits. Another competes with it for each of them.
+//! One function has both limits. Another competes with it for each of them.
 
 use std::collections::BTreeMap;
 
@@ -45,16 +45,15 @@ impl Client {
             .await;
     }
 
-    /// Returns false below cluster version 6.
-    pub(super) async fn join_second_limit(&mut self) -> bool {
+    pub(super) async fn join_second_limit(&mut self) {
         let (code, patch) = (CodeRef::Name(CodeName::new(BOTH)), LimitsPatch::default());
         let policy = with_limits(&format!("{LIMIT},{TOKENS}"));
-        self.work_there(WorkCommand::SetCodeLimits { code, patch, policy }).await.is_some()
+        self.work_there(WorkCommand::SetCodeLimits { code, patch, policy }).await;
     }
 
-    pub(super) async fn compete_for_tokens(&mut self, has_costs: bool) {
+    pub(super) async fn compete_for_tokens(&mut self) {
         let mut task = new_task(RIVAL, &json!({"id": self.workload.uid().to_string()}));
-        task.options.cost.amount = has_costs.then(|| any(&mut self.rng));
+        task.options.cost.amount = Some(any(&mut self.rng));
         self.work_there(WorkCommand::SubmitTasks { tasks: vec![task] }).await;
     }
 }

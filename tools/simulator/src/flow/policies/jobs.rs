@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bessemer_engine::Fault;
 use bessemer_engine::read_work::TaskView;
-use bessemer_engine::{Fault, read};
 use bessemer_model::limits::{HISTORY_AGE, HISTORY_FAILURE_AGE};
 use bessemer_model::work::{CodeSettings, End, TaskState};
-use bessemer_model::{ClusterVersion, CodeName, Millis, ProjectId, TaskId, WorkCommand};
+use bessemer_model::{CodeName, Millis, ProjectId, TaskId, WorkCommand};
 use bessemer_seam::kv::KvRead;
 use bessemer_seam::kv_memory::MemoryKv;
 use serde_json::json;
@@ -66,9 +66,6 @@ pub(super) fn check(
     (group, own): (usize, &ProjectId),
     findings: &mut Findings,
 ) -> Result<(), Fault> {
-    if read::group(rows)?.cluster_version < ClusterVersion::V6.0 {
-        return Ok(());
-    }
     let (rows, mut jobs) = (MemoryKv::load(rows.dump()), BTreeMap::<TaskId, Vec<TaskView>>::new());
     for task in tries(&rows, own)? {
         jobs.entry(task.original.unwrap_or(task.id)).or_default().push(task);
