@@ -162,11 +162,9 @@ class Install(unittest.TestCase):
         pools = [sent(app, queue=queue)[0]["pool"] for queue in (None, "celery", "default")]
         self.assertEqual(pools, ["billing", "default", "queue-default"])
 
-    def test_the_removed_defaults_name_the_upgrade_step(self) -> None:
+    def test_only_one_set_of_defaults_is_accepted(self) -> None:
         self.assertEqual(sent(application({"defaults": "0.5"}))[0]["pool"], "default")
-        step = 'Remove the argument.*"Celery queues" in docs/operate/upgrades.md'
-        self.assertRaisesRegex(ValueError, step, application, {"defaults": "0.4"})
-        self.assertRaisesRegex(ValueError, step, install_all, defaults="0.4")
+        self.assertRaisesRegex(ValueError, '"0.5" or omitted', install_all, defaults="0.4")
         self.assertRaisesRegex(ValueError, '"0.5" or omitted', application, {"defaults": "0.6"})
 
     def test_a_key_template_does_not_evaluate_annotations(self):

@@ -90,10 +90,9 @@ def test_the_result_of_a_short_job_takes_one_request(node):
     assert not node.requests(f"{V1}/tasks/1")
 
 
-@pytest.mark.parametrize("state", [None, "error", "running"])
+@pytest.mark.parametrize("state", ["error", "running"])
 def test_only_a_result_that_is_marked_as_complete_counts(node, state):
-    """A node of 0.5.0 sends no state, also with the result of a task that has failed."""
-    headers = JSON | ({"Bessemer-Task-State": state} if state else {})
+    headers = JSON | {"Bessemer-Task-State": state}
     node.script(f"{V1}/tasks/1/result", Reply(200, headers, b"1"), Reply(200, JSON, b"2"))
     node.script(f"{V1}/tasks/1", COMPLETE)
     assert bessemer.TaskHandle("1").result() == 2

@@ -188,18 +188,17 @@ class Client {
     const options = { ...given, idempotencyKey: given.idempotencyKey ?? generateKey() };
     const accepts = Client.waitsFor(this);
     try {
-      return await this.#sendToAnyRelease(request, options);
+      return await this.#retry(request, options);
     } catch (first) {
       let refusal = first;
       // `accept_unknown` is part of what an idempotency key identifies. It is sent only after a
       // refusal, so that a repeat finds the first submit whether or not that had to wait.
       for (const waiting of mayWait(first) ? waitingForms(request, accepts) : []) {
         try {
-          return await this.#sendToAnyRelease(waiting, options);
+          return await this.#retry(waiting, options);
         } catch (error) {
-          if (mayWait(error)) refusal = error;
-          // A node of 0.5.0 lacks some of the fields.
-          else if (!isRejected(error, "RequestMalformed")) throw error;
+          if (!mayWait(error)) throw error;
+          refusal = error;
         }
       }
       throw refusal;
@@ -213,25 +212,6 @@ class Client {
   static waitsFor(client) {
     const { acceptUnknown = acceptsUnknownByDefault() } = /** @type {Client} */ (client).#options;
     return (name) => acceptUnknown || imported.has(name);
-  }
-
-  /**
-   * The user has not asked for `checked_arguments`. A node of 0.5.0 refuses that field, and an SDK
-   * of 0.5.0 may have used the same idempotency key without it.
-   * @type {<T>(request: Request<T>, options: SendOptions) => Promise<T>}
-   */
-  async #sendToAnyRelease(request, options) {
-    try {
-      return await this.#retry(request, options);
-    } catch (error) {
-      const mayHelp = ["RequestMalformed", "RetryKeyMismatch"].some((one) =>
-        isRejected(error, one),
-      );
-      const tasks = tasksOf(request);
-      if (!mayHelp || !tasks.some((task) => task.checked_arguments)) throw error;
-      const unchecked = tasks.map(({ checked_arguments: _, ...task }) => task);
-      return this.#retry({ ...request, body: { ...request.body, tasks: unchecked } }, options);
-    }
   }
 
   /** @type {<T>(request: Request<T>, options: SendOptions) => Promise<T>} */

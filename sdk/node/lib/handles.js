@@ -137,8 +137,7 @@ function decodeResult(body, group, tracestate) {
 }
 
 /**
- * The response with the result, if the task completes soon. A node of 0.5.0 neither waits nor
- * describes the task.
+ * The response with the result, if the task completes soon.
  * @param {Wait} wait @param {string} id @param {true} [stale]
  */
 async function quickResult(wait, id, stale) {

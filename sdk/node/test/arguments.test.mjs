@@ -25,13 +25,12 @@ const deliver = (subject, event, custom = {}) =>
   subject(event, { getRemainingTimeInMillis: () => 1, clientContext: { custom } });
 
 /** A node on loopback. `respond` gets each request's body, and may return an error's code. */
-async function scripted(t, respond = () => {}) {
+async function scripted(t) {
   const bodies = [];
   const server = createServer(async (request, response) => {
     bodies.push(await text(request));
-    const code = respond(bodies.at(-1));
-    response.writeHead(code ? 400 : 200, { connection: "close" });
-    response.end(JSON.stringify(code ? { code, detail: "refused" } : { ids: ["1"] }));
+    response.writeHead(200, { connection: "close" });
+    response.end(JSON.stringify({ ids: ["1"] }));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close());
@@ -111,15 +110,6 @@ test("a bigint keeps its digits in a request and in an outbox's row", async (t) 
   const [{ request }] = decodeRow({ id: "0".repeat(32), ...row });
   assert.deepEqual([row.version, request.body.tasks[0].supersede], [2, options.supersede]);
 });
-
-for (const code of ["RequestMalformed", "RetryKeyMismatch"]) {
-  test(`after ${code}, a submit is repeated as 0.5.0 would send it`, async (t) => {
-    const isNew = (body) => body.includes("checked_arguments");
-    const { bodies, client } = await scripted(t, (body) => isNew(body) && code);
-    assert.equal((await pair.options({ client }).submit(1, 2)).id, "1");
-    assert.deepEqual(bodies.map(isNew), [true, false]);
-  });
-}
 
 test("a cost is recorded, also in a group, and a schedule keeps it", async () => {
   const tokens = new Limit("tokens", { rate: "9000/m" });

@@ -58,8 +58,8 @@ test("a result waits through an outage, and may be HTML", async (t) => {
   const { warn } = await start(
     t,
     [503, {}, '{"code":"NoLeader"}'],
-    // A node of 0.5.0 sends no state, also with the result of a task that has failed.
-    [200, JSON_TYPE, "1"],
+    // A task that has failed can have a result too.
+    [200, { ...JSON_TYPE, "bessemer-task-state": "error" }, "1"],
     [200, {}, '{"id":"1","state":"complete","ended_at_ms":1,"result_bytes":1}'],
     PAGE,
     [200, { ...HTML, "content-security-policy": "sandbox" }, "<p>own"],

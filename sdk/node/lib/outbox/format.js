@@ -13,7 +13,7 @@ const { tasksOf } = require("../unregistered.js");
 /** @typedef {{ request: Request<unknown>, trace: { traceparent?: string, tracestate?: string } }} Traced */
 
 const VERSIONS = [1, 2];
-/** A row with one of these or an inherited key has version 2, which 0.5.0 leaves alone. */
+/** A row with one of these or an inherited key has version 2. */
 const VERSION_2_FIELDS = ["early_id", "supersede", "cost", "limit_costs", "checked_arguments"];
 const KEY_PREFIX = "bessemer-outbox:";
 const COMMON_FIELDS = [

@@ -43,8 +43,6 @@ BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 1.0
 BEFORE_THE_LOG = {"Unauthorized", "Forbidden", "RequestTooLarge", "TlsRequired", "AttemptEnded", ""}
 # Refusals of a submit whose function is not registered, or was not at an earlier submit of its key.
 MAY_WAIT = {"CodeMissing", "RetryKeyMismatch"}
-# Refusals of `checked_arguments` by a node of 0.5.0, or for a key that an SDK of 0.5.0 has used.
-MAY_BE_OLDER = {"RequestMalformed", "RetryKeyMismatch"}
 # Unaffected by the application's seed and by `fork`.
 RANDOM = random.SystemRandom()
 URL_BYTES_MAX = 512
@@ -246,14 +244,6 @@ class Client:
         if request.method == "POST" and not request.idempotency_key:
             request = replace(request, idempotency_key=generate_key())
         try:
-            return await self._send_or_wait(io, request, until)
-        except Rejected as error:
-            if error.code not in MAY_BE_OLDER or (older := request.unchecked()) is request:
-                raise
-        return await self._send_or_wait(io, older, until)
-
-    async def _send_or_wait(self, io: Io, request: Request[Any], until: float) -> Response:
-        try:
             return await self._retry(io, request, until)
         except Rejected as error:
             refusal = error
@@ -264,10 +254,9 @@ class Client:
                 try:
                     return await self._retry(io, waiting, until)
                 except Rejected as error:
-                    if error.code in MAY_WAIT:
-                        refusal = error
-                    elif error.code != "RequestMalformed":  # A node of 0.5.0 lacks some fields.
+                    if error.code not in MAY_WAIT:
                         raise
+                    refusal = error
         raise refusal
 
     def _base_url(self) -> str:

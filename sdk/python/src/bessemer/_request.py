@@ -60,14 +60,6 @@ class Request(Generic[T]):
         if callback and accepts(callback.get("code", "")):
             yield replace(request, body={**request.body, "then_accept_unknown": True})
 
-    def unchecked(self) -> Request[T]:
-        """The request as an SDK of 0.5.0 would send it, without `checked_arguments`."""
-        tasks = [task for task in self.tasks() if isinstance(task, dict)]
-        if not any("checked_arguments" in task for task in tasks):
-            return self
-        plain = [{name: one[name] for name in one if name != "checked_arguments"} for one in tasks]
-        return replace(self, body={**self.body, "tasks": plain})
-
     def is_repeatable(self) -> bool:
         """Whether the cluster recognizes a repetition even after its idempotency key expires."""
         if tasks := self.tasks():

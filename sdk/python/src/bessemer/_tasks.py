@@ -371,7 +371,7 @@ class TaskHandle(Generic[V]):
         return TaskHandle((await self._newest(ASYNCIO))["id"], client=self._client)
 
     async def _newest(self, io: Io) -> schemas.Task:
-        # A manual retry may branch off at the first try, which cluster version 5 deletes first.
+        # A manual retry may branch off at the first try, which the history may have lost.
         try:
             task = await self._client._call(io, operations.get_task(self.id))
         except Rejected as error:
@@ -429,7 +429,7 @@ class TaskHandle(Generic[V]):
             self._latest = retry
 
     async def _delete(self, io: Io) -> bool:
-        # Before cluster version 6, each try has its own retention, so either may be the one left.
+        # A job with many tries loses its oldest retries, so either may be the one that is left.
         for id in dict.fromkeys([self._latest, self.id]):
             try:
                 await self._client._call(io, operations.delete_task(id))

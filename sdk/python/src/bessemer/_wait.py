@@ -60,7 +60,7 @@ class Wait:
         """The result of a task that completes soon, and the task's fields that decode it.
 
         It takes one request. Success is final, so a node reports it without a round trip to the
-        leader. A node of 0.5.0 neither waits nor sends those fields.
+        leader.
         """
         if Client._substitute:
             return None

@@ -104,12 +104,6 @@ def _checked_options(
     priorities: str | None,
     outbox: str | None,
 ) -> _state.Options:
-    if defaults == "0.4":
-        raise ValueError(
-            'defaults="0.4" is no longer supported. Remove the argument. If task_default_queue is '
-            'not "celery", its tasks move to another pool, so first follow "Celery queues" in '
-            "docs/operate/upgrades.md."
-        )
     if defaults != "0.5":
         raise ValueError(f'defaults must be "0.5" or omitted, not {defaults!r}')
     if results not in (None, True, False):

@@ -12,7 +12,7 @@ from .._client import LOG
 from .._request import Request, segment
 
 VERSIONS = (1, 2)
-# Only a row with one of these or an inherited key has version 2, so older sweepers send the others.
+# Only a row with one of these or an inherited key has version 2.
 NEWER_FIELDS = {"early_id", "checked_arguments", "supersede", "cost", "limit_costs"}
 KEY_PREFIX = "bessemer-outbox:"
 
