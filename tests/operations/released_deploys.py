@@ -39,6 +39,9 @@ def function_results(sender: str, own: str, other: str) -> dict[str, Any]:
         "retry": [1, own],
         "steps": [own, [[2, other]]],
         "group": [[[2, own], [4, other]], own],
+        "stream": [own],
+        "batch": [[1, 2, own], [2, 2, own]],
+        "superseded": True,
     }
 
 
@@ -103,8 +106,6 @@ class RollingDeployTest(ProjectTest):
             "python": ([sys.executable, "jobs.py"], ["jobs", f"--python={sys.executable}"]),
             "node": (["node", "jobs.mjs"], ["jobs.mjs"]),
         }[language]
-        if second.sdk == RELEASE:
-            application.append("--app=worker")  # The changelog's step for a rollback.
         leaving = self.start_worker(first, *application, f"--pools=default,{FIRST}").ready()
         submit = {"tasks": [{"code": "approval", "payload": '{"args": []}'}]}
         [task] = self.ok(self.call("POST", f"{self.v1}/tasks", submit))["ids"]

@@ -25,7 +25,7 @@ PUBLIC_MODULES = {
     "outbox": [],
     "sentry": ["install"],
     "sqlalchemy": [],
-    "testing": ["Submitted", "eager", "record"],
+    "testing": ["Eager", "Submitted", "eager", "record"],
 }
 
 

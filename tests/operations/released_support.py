@@ -14,7 +14,7 @@ from typing import Any
 
 from testkit import ROOT
 
-SNAPSHOT = ROOT / "tests/compat/api-0.5.0"
+SNAPSHOT = ROOT / "tests/compat/api-0.6.0"
 RELEASE = SNAPSHOT.name.removeprefix("api-")
 APP = SNAPSHOT / "app"
 SDKS = ROOT / "tests/compat/sdks"

@@ -76,6 +76,7 @@ class ReleasedMetrics(ClusterTest):
 
     def create_series(self) -> None:
         env = {"BESSEMER_DIR": str(self.cluster.directory)}
+        (handler := self.directory / "batched.py").write_text("def handle(event, context): pass\n")
         for command in [
             "pool set default --start-within-ms 60000",
             "queue create events --subscriber copy=ironmq:///copies",
@@ -83,6 +84,7 @@ class ReleasedMetrics(ClusterTest):
             "limit set shared --max-concurrency 1",
             "code upload job --command true --limit shared",
             "task submit job --wait",
+            f"code upload batched {handler} --handler batched.handle --batch 2",
         ]:
             bessemer(*command.split(), env=env)
         request(self.cluster.urls[0], "GET", "/2/projects", self.cluster.info["token"])
@@ -111,7 +113,10 @@ class ReleasedMetrics(ClusterTest):
         self.assertGreater(len(expected), 200)
         assert_compatible("metrics.txt", found)
 
-    def test_the_metric_that_needs_a_container_engine_is_registered(self) -> None:
+    def test_the_metrics_that_need_containers_or_egress_addresses_are_registered(self) -> None:
         # The page is generated from the source.
         reference = (ROOT / "docs/reference/metrics.md").read_text()
-        self.assertIn("`bessemer_containers_stuck`", reference)
+        of_workers = "address", "blocked", "connections", "denied", "tunnels_ended"
+        names = [f"worker_egress_{name}" for name in of_workers]
+        for name in "containers_stuck", "egress_assignment_state", *names:
+            self.assertIn(f"`bessemer_{name}`", reference)

@@ -133,7 +133,7 @@ class Checkers(unittest.TestCase):
     """Edits of the released SDKs that the comparison must accept or reject."""
 
     def changes(self, language: str, edits: list[tuple[str, str, str, str | None]]) -> None:
-        """An edit is a file, a text, its replacement, and the name that it breaks, if any."""
+        """An edit is a file, a text, its replacement, and the names that it breaks, if any."""
         sdk = unpack(RELEASE, language, self.enterContext(temporary_directory()))
         api = {"python": PythonApi, "node": NodeApi}[language]
         before = api(sdk).facts
@@ -142,7 +142,7 @@ class Checkers(unittest.TestCase):
             self.assertIn(old, text)
             (sdk / file).write_text(text.replace(old, new, 1))
         broken = {line.partition(":")[0] for line in breaking_changes(before, api(sdk).facts)}
-        self.assertEqual(broken, {name for *_, name in edits if name})
+        self.assertEqual(broken, {name for *_, names in edits for name in (names or "").split()})
 
     def test_python(self) -> None:
         moved = "class Base(TypedDict, total=False):\n    retries: int | str\n    added: int\n"
@@ -155,7 +155,7 @@ class Checkers(unittest.TestCase):
             ("_messages.py", "def ack(self", "def ack(self, added: int = 0", None),
             ("_schemas.py", "class Task(TypedDict):", "class Task(TypedDict):\n    new: int", None),
             ("__init__.py", '    "Client",\n', "", "Client"),
-            ("_settings.py", "    warm_min: int\n", "", "Settings.warm_min"),
+            ("_settings.py", "    warm_min: int\n", "", "Settings.warm_min BatchSettings.warm_min"),
             ("_options.py", "unique: str | int", "unique: str", "CallOptions.unique"),
             ("_messages.py", "def bury(self", "def bury(self, new: int", "Message.bury.new"),
             ("_messages.py", "self.deliveries", "self.count", "Message.deliveries"),
@@ -192,7 +192,7 @@ class Checkers(unittest.TestCase):
             (types, "ack()", "added(value: number): void; ack(added?: number)", None),
             (types, "{ delayMs?: number }", "{ delayMs?: number; added?: number }", None),
             (settings, "warmMin?: number;", "", "TaskSettings.warmMin"),
-            (types, "waitMs?: number;", "waitMs?: number; more: number;", "ReserveOptions.more"),
+            (types, "ReserveOptions {", "ReserveOptions { more: number;", "ReserveOptions.more"),
             (types, "bury()", "bury(added: number)", "Message.bury.1"),
             (types, "url?: string |", "url?:", "ClientOptions.url"),
             (types, "current(): Attempt", "current(): Attempt | null", "current.return"),
@@ -286,3 +286,7 @@ class StoredSdks03(EmbeddedSdks):
 
 class StoredSdks04(StoredSdks03):
     release = "0.4.0"
+
+
+class StoredSdks05(StoredSdks03):
+    release = "0.5.0"

@@ -12,7 +12,7 @@ use crate::cli::Cli;
 use crate::config::{ENV_PREFIX, NodeConfig, RunnerConfig};
 use crate::reload::Reloadable;
 
-const SNAPSHOT: &str = "../../tests/compat/api-0.5.0";
+const SNAPSHOT: &str = "../../tests/compat/api-0.6.0";
 const SEPARATOR: &str = " | ";
 const OPTIONAL: &str = "optional";
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::{env, fs, mem};
 
 const CURRENT: &str = include_str!(concat!(env!("OUT_DIR"), "/latest.rs"));
-const SNAPSHOT: &str = "../../tests/compat/api-0.5.0/rust-latest.txt";
+const SNAPSHOT: &str = "../../tests/compat/api-0.6.0/rust-latest.txt";
 const SEPARATOR: &str = " | ";
 
 /// Removes what depends on line wrapping, and the paths of standard types.

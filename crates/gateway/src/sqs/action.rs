@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn released_actions_exist() {
-        for name in include_str!("../../../../tests/compat/api-0.5.0/sqs-actions.txt").lines() {
+        for name in include_str!("../../../../tests/compat/api-0.6.0/sqs-actions.txt").lines() {
             assert!(Action::named(name.as_bytes()).is_some(), "released, but removed: {name}");
         }
     }

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::client::{Server, read_answer, request};
 
 fn snapshot(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat/api-0.5.0").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat/api-0.6.0").join(file)
 }
 
 /// A line of `routes.txt`. Clients do not see the names of placeholders.

@@ -11,7 +11,7 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, MessageDescriptor};
 use crate::model::{self, Options};
 use crate::{compile, repository};
 
-const SNAPSHOT: &str = "tests/compat/api-0.5.0/protos.txt";
+const SNAPSHOT: &str = "tests/compat/api-0.6.0/protos.txt";
 const RULE: &str = "rule ";
 
 fn messages(pool: &DescriptorPool) -> impl Iterator<Item = MessageDescriptor> {

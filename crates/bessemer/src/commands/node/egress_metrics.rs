@@ -171,7 +171,7 @@ mod tests {
         let (mut registry, mut text) = (Registry::default(), String::new());
         registry.register_collector(Box::new(Sample));
         encode(&mut text, &registry).unwrap();
-        for line in include_str!("../../../../../tests/compat/api-0.5.0/metrics-egress.txt").lines()
+        for line in include_str!("../../../../../tests/compat/api-0.6.0/metrics-egress.txt").lines()
         {
             assert!(
                 text.lines().any(|found| found == line),

@@ -77,3 +77,29 @@ def every_setting(*args: object) -> None:
 )
 def other_settings(*args: object) -> None:
     pass
+
+
+@bessemer.task(
+    name="batch-settings",
+    batch=10,
+    batch_wait="2s",
+    aliases=["former-name"],
+    limit=["shared", bessemer.Limit("tokens", rate="9000/m")],
+    cpus=0.5,
+    disk_mib=64,
+    shm_mib=16,
+    volumes=["media:/data"],
+    devices=["gpu=1"],
+)
+def batch_settings(items: list[object]) -> None:
+    pass
+
+
+@every_setting.on_failure(retries=1)
+def failed(error: bessemer.TaskFailed, *args: object) -> None:
+    pass
+
+
+@every_setting.on_cancel
+def cancelled(error: bessemer.TaskFailed, *args: object) -> None:
+    pass

@@ -76,6 +76,16 @@ def parent(pool: str) -> list:
 
 
 @bessemer.task
+def speak() -> None:
+    bessemer.current().emit(SDK)
+
+
+@bessemer.task(batch=2, batch_wait="1m")
+def batched(numbers: list[int]) -> list:
+    return [[number, len(numbers), SDK] for number in numbers]
+
+
+@bessemer.task
 def approval() -> dict:
     """One worker runs the step before the signal, and another one runs the step after it."""
     before = bessemer.step("before", lambda: [SDK, bessemer.step_key()])
@@ -91,6 +101,17 @@ def failure(handle: bessemer.TaskHandle) -> str | None:
         return error.error_type
 
 
+def is_superseded(pool: str) -> bool:
+    """Whether a job gives way to an earlier one with a higher number."""
+    unique = uuid.uuid4().hex
+    double.options(pool=pool, unique=unique, supersede=2).submit(1)
+    try:
+        double.options(pool=pool, unique=unique, supersede=1).submit(1).result()
+    except bessemer.TaskFailed as error:
+        return error.superseded
+    return False
+
+
 def send(pool: str, other: str) -> dict:
     reference = uuid.uuid4().hex
     double.options(pool=pool, reference=reference).submit(21)
@@ -102,7 +123,12 @@ def send(pool: str, other: str) -> dict:
         "steps": parent.options(pool=pool).submit(other),
         "group": bessemer.group(members).on_success(collect.options(pool=pool)).submit(),
     }
+    batch = bessemer.submit_all([batched.options(pool=pool).call(number) for number in (1, 2)])
+    events = speak.options(pool=pool).submit().stream()
     return {
+        "stream": [event.value for event in events if event.kind == "item"],
+        "batch": [handle.result() for handle in batch],
+        "superseded": is_superseded(pool),
         "typed": next_day.options(pool=pool).invoke(DAY).isoformat(),
         "failure": failure(broken.options(pool=pool).submit()),
         **{name: handle.result() for name, handle in handles.items()},

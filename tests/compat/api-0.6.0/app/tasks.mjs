@@ -78,3 +78,22 @@ export const otherSettings = task(
   },
   () => {},
 );
+
+export const batchSettings = task(
+  "batch-settings",
+  {
+    batch: 10,
+    batchWaitMs: 2000,
+    aliases: ["former-name"],
+    limit: ["shared", new Limit("tokens", { rate: "9000/m" })],
+    cpus: 0.5,
+    diskMib: 64,
+    shmMib: 16,
+    volumes: ["media:/data"],
+    devices: ["gpu=1"],
+  },
+  () => {},
+);
+
+everySetting.onFailure({ retries: 1 }, () => {});
+everySetting.onCancel(() => {});

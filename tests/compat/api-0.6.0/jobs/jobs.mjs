@@ -47,6 +47,12 @@ export const parent = task("parent", { allow: ["invoke:pool:*"] }, async (pool) 
   return [saved, children];
 });
 
+export const speak = task("speak", () => current().emit(SDK));
+
+export const batched = task("batched", { batch: 2, batchWaitMs: 60_000 }, (numbers) =>
+  numbers.map((number) => [number, numbers.length, SDK]),
+);
+
 /** One worker runs the step before the signal, and another one runs the step after it. */
 export const approval = task("approval", async () => {
   const before = await step("before", () => [SDK, bessemer.stepKey()]);
@@ -54,6 +60,14 @@ export const approval = task("approval", async () => {
   const after = await step("after", () => [SDK, bessemer.stepKey()]);
   return { before, signal, after };
 });
+
+/** Whether a job gives way to an earlier one with a higher number. */
+async function isSuperseded(pool) {
+  const unique = randomUUID();
+  await double.options({ pool, unique, supersede: 2 }).submit(1);
+  const late = await double.options({ pool, unique, supersede: 1 }).submit(1);
+  return late.result().catch((error) => error.superseded);
+}
 
 async function send(pool, other) {
   const reference = randomUUID();
@@ -72,6 +86,13 @@ async function send(pool, other) {
     typed: day.toISOString().slice(0, 10),
     failure: await failed.catch((error) => error.errorType),
   };
+  const batch = await bessemer.submitAll([1, 2].map((one) => batched.options({ pool }).prepare(one)));
+  results.batch = await Promise.all(batch.map((handle) => handle.result()));
+  results.superseded = await isSuperseded(pool);
+  results.stream = [];
+  for await (const event of (await speak.options({ pool }).submit()).stream()) {
+    if (event.kind === "item") results.stream.push(event.value);
+  }
   for (const [name, handle] of Object.entries(handles)) results[name] = await handle.result();
   return results;
 }
