@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # This checkout beside the last release: ./dev upgrade-test. Sourced by ./dev.
 
-RELEASED_COMMIT=b941788cfc9e946d9253d48520634b86aec10baf # 0.5.0
+RELEASED_COMMIT=d6a33a659a9ef9d4b580880838e9025f75d7c459 # 0.6.0
 RELEASED_DIR=$CACHE/released
 RELEASED=$RELEASED_DIR/bessemer-${RELEASED_COMMIT:0:8}
 OPTIONS=()

@@ -1,13 +1,14 @@
 """Rolls three nodes from the last release to this checkout, back, and forward again under load.
 
 The operator follows docs/operate/upgrades.md, except that some nodes are killed instead of drained
-and stopped. With root, tasks change from root to `nobody` and back with the program.
+and stopped. With root, both programs run tasks as `nobody`.
 
 Clients use queues, transactions, tasks, gRPC streams, SQS FIFO queues, priorities, push queues,
 chains, warm handlers, task limits, groups, durable steps, concurrent instances and graces all the
 time, and `check.py` checks their history. Their CLI and runners stay on the release. One further
-runner follows the nodes. A `bessemer worker` of the release is replaced after `cluster upgrade`. An
-application that the release deployed runs on the nodes.
+runner follows the nodes. A `bessemer worker` of the release, whose jobs use streams, batches, costs
+and `supersede`, is replaced after `cluster upgrade`. An application that the release deployed runs
+on the nodes.
 
 At every stage, all nodes must have the same hash chain. `cluster upgrade` must be refused while a
 member runs the release, and succeed at the end. After that the release must refuse a data directory
@@ -239,7 +240,7 @@ class Rollout:
         self.expect_version(self.supported_version())
 
     @contextlib.contextmanager
-    def restored(self, binary: str, name: str, *flags: str) -> Iterator[clusters.Cluster]:
+    def restored(self, binary: str, name: str) -> Iterator[clusters.Cluster]:
         """A new cluster from a backup. It must start paused, and its tasks are then resumed."""
         keys = self.cluster.nodes[0].config["encryption_key_file"]
         with clusters.temporary_directory() as directory, contextlib.ExitStack() as at_end:
@@ -249,7 +250,7 @@ class Rollout:
             for node in copy.nodes:
                 node.config |= clusters.STABLE_LEADER
                 source = self.cluster.directory / name, "--config", node.write_config()
-                clusters.execute(binary, "backup", "restore", *source, *flags)
+                clusters.execute(binary, "backup", "restore", *source)
             copy.start()
             self.expect_keyed_posts(copy, self.keyed_by_backup[name])
             self.application.lab = self.probe.lab = copy
@@ -281,7 +282,7 @@ class Rollout:
         clusters.execute(self.current, "backup", "verify", upgraded)
         clusters.execute(self.released, "backup", "verify", upgraded, status=1)
         for name in "before-upgrade.backup", "new-nodes.backup":
-            with self.restored(self.released, name, "--pause-tasks", "--pause-pushes"):
+            with self.restored(self.released, name):
                 self.application.order()
         with self.restored(self.current, "released.backup") as copy:
             self.application.check_unchanged()

@@ -6,7 +6,6 @@ import json
 import os
 import pathlib
 import pwd
-import shutil
 import struct
 import subprocess
 import threading
@@ -17,10 +16,8 @@ from typing import Any
 import testkit as clusters
 from testkit import skips
 from testkit.node import FAIR_CPU
-from workloads.released import SERVICE_ENV, Probe, Runner
+from workloads.released import SERVICE_ENV, Probe, Runner, can_isolate
 
-# The keys that the changelog tells the operator to delete.
-REMOVED_KEYS = ("flood_delay_ms_max", "flood_steps_per_s_min")
 DRAINED_TASK_S = 3
 
 
@@ -28,13 +25,13 @@ class Violation(clusters.Failed):
     """The cluster broke a rule of upgrades."""
 
 
-def can_isolate() -> bool:
-    return os.geteuid() == 0 and bool(shutil.which("python3", path=SERVICE_ENV["PATH"]))
+def task_uid() -> int:
+    return pwd.getpwnam("nobody").pw_uid if can_isolate() else os.geteuid()
 
 
 @contextlib.contextmanager
 def shared_directory() -> Iterator[pathlib.Path]:
-    """A directory in which tasks of root and of `nobody` can write to each other's files."""
+    """A directory in which the test and the tasks of `nobody` can write to each other's files."""
     # An isolated task has its own /tmp.
     with clusters.temporary_directory("/var/lib" if can_isolate() else None) as directory:
         if can_isolate():
@@ -132,36 +129,18 @@ class Operator:
     def __init__(self, cluster: MixedCluster, current: str, probe: Probe) -> None:
         self.cluster, self.current, self.probe = cluster, current, probe
         if not can_isolate():
-            skips.report("the upgrade to isolated tasks", "needs root, and python3 in /usr/bin")
+            skips.report("isolated tasks during the upgrade", "needs root, and python3 in /usr/bin")
 
     def cli(self, *arguments: object, status: int | None = 0) -> subprocess.CompletedProcess[str]:
         urls = [node.url for node in self.cluster.running()]
         return operate(self.current, urls, *arguments, status=status)
 
-    def configure(self, service: clusters.Node, binary: str) -> None:
-        """Without isolation, accepts the risk with a key that the release would refuse."""
-        service.config.pop("insecure_tasks", None)
-        if binary == self.current and not can_isolate():
-            service.config["insecure_tasks"] = True
-            service.environment["BESSEMER_INSECURE_TASKS"] = "true"
-
     def check_config(self, service: clusters.Node) -> None:
-        """The check must name each removed key of a running service, and pass without them."""
-
-        def check() -> subprocess.CompletedProcess[str]:
-            command = self.current, "config", "check", "--config", service.write_config()
-            return clusters.execute(*command, status=None, env=service.environment)
-
-        self.configure(service, self.current)
-        while (done := check()).returncode != 0:
-            named = [key for key in REMOVED_KEYS if key in service.config and key in done.stderr]
-            if not named:
-                raise Violation(f"config check refuses {runner_name(service)}: {done.stderr}")
-            print(f"    refused: {done.stderr.strip()}", flush=True)
-            for key in named:
-                del service.config[key]
-        if service.config.keys() & REMOVED_KEYS or "was not checked" in done.stderr:
-            raise Violation(f"config check of {runner_name(service)} is incomplete: {done.stderr}")
+        """This checkout must accept the file and the data of a running service."""
+        command = self.current, "config", "check", "--config", service.write_config()
+        done = clusters.execute(*command, status=None, env=service.environment)
+        if done.returncode != 0 or "was not checked" in done.stderr:
+            raise Violation(f"config check of {runner_name(service)} reports: {done.stderr}")
 
     def drain(self, service: clusters.Node) -> None:
         """`runner drain --wait` must return only after a running task has completed."""
@@ -180,7 +159,6 @@ class Operator:
     def start(self, service: clusters.Node, binary: str) -> None:
         """Starts a stopped service, and waits for its `/readyz` and for healthy members."""
         name, service.program = runner_name(service), [binary]
-        self.configure(service, binary)
         service.start()
 
         def is_ready() -> bool:
@@ -200,7 +178,4 @@ class Operator:
         self.cli("runner", "undrain", runner_name(service))
 
     def expect_task_user(self, service: clusters.Node) -> None:
-        """This checkout runs tasks as `nobody`, and the release as its own user."""
-        is_isolated = service.program == [self.current] and can_isolate()
-        uid = pwd.getpwnam("nobody").pw_uid if is_isolated else os.geteuid()
-        self.probe.expect_result(self.probe.send(runner_name(service)), f"uid {uid}")
+        self.probe.expect_result(self.probe.send(runner_name(service)), f"uid {task_uid()}")

@@ -149,20 +149,26 @@ project quota {project} --tasks-max 1000 --workers-max 10
 token create --allow erase:mail --allow limit:api --name support
 app versions
 app pause-version v1 --app shop
+code upload render --command true --cpus 0.5 --disk-mib 64 --on-cancel queue:cancelled
+code limits render --rate 100/s
+task submit render --unique page --supersede 2 --cost 5 --delay-secs 3600 | task=id
+task submit render --unique page --supersede 1
+task list --tries --no-children
+task list --state suspended
+task cancel {task}
+task stream {task}
+task retry {task} --keep-due --payload edited
+task delete --all --code render --cancel --yes
+queue create hooks --subscriber first={receiver} --never-expire --keep-failed
+queue subscriber add hooks second {receiver} --acknowledge-later
+queue redrive hooks
+token create --client --name web
+runner end-graces node-1 --yes
 """
 # A command, its exit code, its output and its standard error.
 Result = tuple[str, int, object, str]
 # A token has one of these, depending on whether its use has been reported yet.
 VARYING = {"last_used_at_ms", "unused_since_ms"}
-# The fields that this release omits on purpose, by command. The changelog has each of them.
-OMITTED = {
-    "schedule list": ".schedules.0.task.timeout_ms",
-    "schedule info {schedule}": ".task.timeout_ms",
-    "route add POST /hook --code hello": ".timeout_ms",
-    "route list": ".routes.0.timeout_ms",
-    "code upload hello hello.sh": ".dropped_settings",
-    "cluster settings": ".image_fallback",
-}
 
 
 def missing(expected, found, path=""):
@@ -225,7 +231,7 @@ def count_failures(name: str, expected_results: list[Result], results: list[Resu
     for (command, code, expected, usage), (_, found_code, found, error) in zip(
         expected_results, results, strict=True
     ):
-        differences = [path for path in missing(expected, found) if path != OMITTED.get(command)]
+        differences = missing(expected, found)
         if code == 2:
             differences.append(f"the release refuses the command: {usage}")
         if code != found_code:

@@ -3,7 +3,9 @@
 Only `upgrade.py` uses this module. Its workloads report violations in `lab.wrongs`.
 """
 
+import os
 import pathlib
+import shutil
 import time
 from collections.abc import Callable
 from typing import Any
@@ -18,8 +20,15 @@ COMMAND = (
 SECRET = "a secret value"
 # It needs its package, which an earlier program may have cached, and a writable directory.
 PROBE = 'sleep "$(cat "$PAYLOAD_FILE")" && touch written && echo "uid $(id -u)" > "$RESULT_FILE"\n'
-# The PATH of a systemd service, and the product's defaults in place of the test kit's.
-SERVICE_ENV = {"PATH": "/usr/local/bin:/usr/bin:/bin", "BESSEMER_INSECURE_TASKS": "false"}
+SERVICE_PATH = "/usr/local/bin:/usr/bin:/bin"
+
+
+def can_isolate() -> bool:
+    return os.geteuid() == 0 and bool(shutil.which("python3", path=SERVICE_PATH))
+
+
+# The PATH of a systemd service, and where possible the product's isolation of tasks.
+SERVICE_ENV = {"PATH": SERVICE_PATH, "BESSEMER_INSECURE_TASKS": str(not can_isolate()).lower()}
 
 
 class Runner(testkit.Node):

@@ -1,10 +1,10 @@
 """A `bessemer worker` of the last release, with that release's SDK, and its replacement.
 
-Each job has a reference, a large payload, a grace, a step, a sleep, a signal, a retry, and child
-tasks under a shared limit. The first worker runs until after `cluster upgrade`. From before the
-first node is upgraded, two further jobs stay suspended, one for each release's worker, and a task
-from an outbox waits for its paused key. Only `upgrade.py` runs this workload. It reports violations
-in `lab.wrongs`.
+Each job has a reference, a large payload, a grace, a large step, a sleep, a signal, a retry, a
+stream, a `supersede` number, children with costs under a shared limit, and a batch. The first
+worker runs until after `cluster upgrade`. From before the first node is upgraded, two further jobs
+stay suspended, one for each release's worker, and a task from an outbox waits for its paused key.
+Only `upgrade.py` runs this workload. It reports violations in `lab.wrongs`.
 """
 
 import json
@@ -35,28 +35,23 @@ options = {"pool": "released-worker", "retries": 5, "retry_delay": 0.1}
 @bessemer.task(disconnect_grace="5m", **options)
 def worker_job(number, padding):
     saved = bessemer.step("saved", lambda: bessemer.current().retry)
+    large = bessemer.step("large", lambda: padding)
     approved = bessemer.wait_signal("approved")
     bessemer.sleep("pause", 0.1)
-    children = bessemer.wait_tasks("children", [worker_child.call(number), worker_child.call(1)])
+    calls = [worker_child.options(cost=5).call(number), worker_child.call(1)]
+    children = bessemer.wait_tasks("children", calls + [worker_batch.call(2), worker_batch.call(3)])
     if not bessemer.current().retry:
         raise RuntimeError("the first try fails")
-    return [saved, approved, children, len(padding), os.path.dirname(bessemer.__file__)]
+    bessemer.current().emit(number)
+    return [saved, approved, children, len(large), os.path.dirname(bessemer.__file__)]
 
 @bessemer.task(limit=api, keep_successes="1h", **options)
 def worker_child(number):
     return 2 * number
-"""
-# Streams, batches and a step's result above 64 KiB need cluster version 6.
-NEW_SOURCE = """
-@bessemer.task(batch=2, batch_wait="1m", **options)
-def worker_batch(items):
-    return [len(items)] * len(items)
 
-@bessemer.task(**options)
-def worker_stream():
-    large = bessemer.step("large", lambda: "x" * 100_000)
-    sizes = bessemer.wait_tasks("batch", [worker_batch.call(1), worker_batch.call(2)])
-    bessemer.current().emit([len(large), sizes])
+@bessemer.task(batch=2, **options)
+def worker_batch(numbers):
+    return [-number for number in numbers]
 """
 
 
@@ -68,7 +63,7 @@ class ReleasedWorker(Workload):
         self.token = json.loads(self.command("token", "create", "--worker", "--json"))["token"]
         self.sdks = {OLD_VERSION: self.dir.absolute() / SDK, NEW_VERSION: testkit.ROOT / SDK}
         self.workers: dict[str, subprocess.Popen[bytes]] = {}
-        self.start_worker(self.lab.binary, OLD_VERSION, SOURCE)
+        self.start_worker(self.lab.binary, OLD_VERSION)
 
         self.receiver = self.at_end.enter_context(Receiver())
         self.command("notify", "add", "released", "--url", self.receiver.url())
@@ -84,17 +79,17 @@ class ReleasedWorker(Workload):
     def log(self, version: str) -> pathlib.Path:
         return self.dir / version / "log"
 
-    def start_worker(self, binary: str, version: str, source: str, *flags: str) -> None:
+    def start_worker(self, binary: str, version: str) -> None:
         directory, log = self.dir / version, self.log(version)
         directory.mkdir(exist_ok=True)
-        (directory / "jobs.py").write_text(source)
+        (directory / "jobs.py").write_text(SOURCE)
         env = {
             "BESSEMER_URL": ",".join(self.lab.urls),
             "BESSEMER_PROJECT": self.lab.info["project_id"],
             "BESSEMER_TOKEN": self.token,
             "PYTHONPATH": str(self.sdks[version]),
         }
-        flags += "--processes=1", "--threads=2", f"--pools={POOL}", f"--python={sys.executable}"
+        flags = "--processes=1", "--threads=2", f"--pools={POOL}", f"--python={sys.executable}"
         command = pathlib.Path(binary).absolute(), "worker", "jobs", f"--release={version}", *flags
         log.touch()
         logged = len(log.read_text())
@@ -131,6 +126,7 @@ class ReleasedWorker(Workload):
         """Returns the path of the job's first try."""
         payload = json.dumps({"args": [number, "x" * PADDING_BYTES]})
         task = {"code": "worker_job", "payload": payload, "reference": f"job-{number}"}
+        task |= {"unique": f"job-{number}", "supersede": 1}
         [created] = self.request("POST", "tasks", {"tasks": [task]})["ids"]
         return f"tasks/{created}"
 
@@ -145,9 +141,13 @@ class ReleasedWorker(Workload):
         task = self.wait(f"job {number} ends on a worker", last_try)
         result = self.sure("GET", f"{self.project}/tasks/{task['id']}/result").body
         sdk = f"{self.sdks.get(task.get('version'))}/bessemer"
-        if result != [0, number, [2 * number, 2], PADDING_BYTES, sdk]:
+        if result != [0, number, [2 * number, 2, -2, -3], PADDING_BYTES, sdk]:
             state = f"{task['state']} ({task.get('message')}) on version {task.get('version')}"
             self.lab.wrongs.append(f"job {number} of the worker is {state}: {result}")
+        events = self.request("GET", f"{first_try}/stream")["events"]
+        items = [json.loads(event["value"]) for event in events if event["kind"] == "item"]
+        if items[-1:] != [number]:
+            self.lab.wrongs.append(f"job {number} of the worker has the stream {events}")
 
     def clients(self) -> list[Callable[[], None]]:
         return [self.run_job]
@@ -183,28 +183,14 @@ class ReleasedWorker(Workload):
         self.complete(0, self.suspended[0])
 
     def upgrade(self, binary: str) -> None:
-        """A rolling deploy in which the old worker restarts, and which therefore needs `--app`."""
-        self.start_worker(binary, NEW_VERSION, SOURCE + NEW_SOURCE, "--app=worker")
+        """A rolling deploy in which the old worker restarts."""
+        self.start_worker(binary, NEW_VERSION)
         self.wait_for_job()
         self.stop_worker(OLD_VERSION)
-        self.start_worker(self.lab.binary, OLD_VERSION, SOURCE, "--app=worker")
+        self.start_worker(self.lab.binary, OLD_VERSION)
         self.wait_for_job()
         self.stop_worker(OLD_VERSION)
         self.complete(-1, self.suspended[-1])
-        self.check_new_features()
-
-    def check_new_features(self) -> None:
-        task = {"code": "worker_stream", "payload": "{}"}
-        [job] = self.request("POST", "tasks", {"tasks": [task]})["ids"]
-
-        def ended_stream() -> list[dict[str, Any]] | None:
-            stream = self.request("GET", f"tasks/{job}/stream")
-            return stream["events"] if stream["ended"] else None
-
-        events = self.wait("the stream of a job ends", ended_stream)
-        items = [json.loads(event["value"]) for event in events if event["kind"] == "item"]
-        if items[-1:] != [[100_000, [2, 2]]]:
-            self.lab.wrongs.append(f"the job that needs version 6 has the stream {events}")
 
     def settle(self) -> None:
         self.run_job()

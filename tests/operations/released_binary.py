@@ -8,12 +8,11 @@ These tests need the released program in `RELEASED_BINARY`, which takes too long
 import json
 import os
 import pathlib
-import sys
 
 import test_released_sdks
 from released_deploys import Installation, RollingDeployTest
 from released_support import APP, CURRENT, NODE_SDK
-from testkit import ClusterTest, Node, binary, execute, under_load
+from testkit import ClusterTest, Node, binary, execute
 
 PROGRAM = os.path.abspath(os.environ["RELEASED_BINARY"])
 RELEASE = execute(PROGRAM, "--version").stdout.split()[1]
@@ -49,16 +48,6 @@ class CurrentCluster(RollingDeployTest):
 
     def test_celery_crossed(self) -> None:
         self.deploy_celery(*CROSSED)
-
-    def test_a_rollback_needs_the_name_of_an_unnamed_application(self) -> None:
-        old, new = UPGRADE
-        application = "jobs", f"--python={sys.executable}"
-        self.assertEqual(self.start_worker(new, *application).ready().stop(), 0)
-        [named] = self.ok(self.call("GET", f"{self.v1}/applications"))["applications"]
-        refused = self.start_worker(old, *application)
-        self.assertNotEqual(refused.process.wait(under_load(60)), 0)
-        self.assertIn(f"application {named['name']}", refused.output())
-        self.start_worker(old, *application, f"--app={named['name']}").ready()
 
 
 class ReleasedCluster(CurrentCluster):
