@@ -35,8 +35,12 @@ build_sim() { build_programs sim; }
 build_container_tests() { cargo build --workspace --locked --bin bessemer --test containers "${TEST_EXAMPLES[@]}"; }
 build_tests() { cargo build --workspace --locked --bins --tests "${TEST_EXAMPLES[@]}"; }
 
-# The build script of `bessemer` leaves it there.
-static_shim() { echo "$TARGET/shim/$(fuzz_triple)/release/bessemer-shim"; }
+# Prints where the build script of `bessemer` has left the shim of $BINARY.
+static_shim() {
+  local dir=shim
+  if [ "$BINARY" = "$TARGET/debug/bessemer" ]; then dir=test-shim; fi
+  echo "$TARGET/$dir/$(fuzz_triple)/release/bessemer-shim"
+}
 
 run_rust_tests() {
   local runner=(cargo test)
@@ -74,7 +78,11 @@ crate_tests() {
   local dir package path targets=()
   dir=$(crate_dir "$1")
   package=$(package_in "$dir")
-  if [ -e "$dir/src/lib.rs" ]; then targets=(--lib); else targets=(--bin "$package"); fi
+  if [ ! -e "$dir/src/lib.rs" ]; then
+    targets=(--bin "$package")
+  elif ! grep -A1 -xF '[lib]' "$dir/Cargo.toml" | grep -qxF 'test = false'; then
+    targets=(--lib)
+  fi
   for path in "$dir"/tests/*.rs "$dir"/tests/*/main.rs; do
     if [ -e "$path" ]; then targets+=(--test "$(basename "${path%/main.rs}" .rs)"); fi
   done

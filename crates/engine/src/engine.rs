@@ -25,6 +25,7 @@ use crate::state::core::{self, Core};
 use crate::state::overlay::Overlay;
 use crate::state::{Allowance, Bodies, State};
 use crate::tables::lane::LaneRow;
+use crate::tables::prefixes::row;
 use crate::tables::{end_of, number_at, read};
 
 /// One group's state machine over a map.
@@ -51,23 +52,25 @@ impl<K: Kv> Engine<K> {
         let core = read(&kv, Table::Meta, core::KEY.as_bytes(), Core::decode)?.unwrap_or_default();
         let mut lanes = std::collections::BTreeMap::new();
         let mut fault = None;
-        kv.scan(Table::Row, b"L", &end_of(b"L"), &mut |key, value| match (
-            number_at(key, 1),
-            LaneRow::decode(value),
-        ) {
-            (Ok(node), Ok(row)) => {
-                lanes.insert(NodeId(node), row);
-                ControlFlow::Continue(())
-            }
-            (Err(error), _) => {
-                fault = Some(error);
-                ControlFlow::Break(())
-            }
-            (_, Err(error)) => {
-                fault = Some(error.into());
-                ControlFlow::Break(())
-            }
-        })?;
+        kv.scan(
+            Table::Row,
+            row::PROPOSAL_STREAM.bytes(),
+            &end_of(row::PROPOSAL_STREAM.bytes()),
+            &mut |key, value| match (number_at(key, 1), LaneRow::decode(value)) {
+                (Ok(node), Ok(row)) => {
+                    lanes.insert(NodeId(node), row);
+                    ControlFlow::Continue(())
+                }
+                (Err(error), _) => {
+                    fault = Some(error);
+                    ControlFlow::Break(())
+                }
+                (_, Err(error)) => {
+                    fault = Some(error.into());
+                    ControlFlow::Break(())
+                }
+            },
+        )?;
         if let Some(fault) = fault {
             return Err(fault);
         }

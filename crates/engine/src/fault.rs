@@ -105,7 +105,7 @@ impl From<DecodeError> for Fault {
 
 /// Why a verb did not go through: refused by its check, or stopped by a fault.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     Rejected(Rejection),
     Fault(Fault),
 }

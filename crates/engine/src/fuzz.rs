@@ -64,13 +64,13 @@ use crate::{
 };
 
 /// What `row` knows; 12 and 13 are both timers.
-const ROW_KINDS: u8 = 73;
+pub const ROW_KINDS: u8 = 73;
 
 /// Above the number of every command of work.
-const SECURITY_KINDS: u8 = 100;
-const ROUTING_KINDS: u8 = 120;
-const EGRESS_KINDS: u8 = 140;
-const QUEUE_KINDS: u8 = 160;
+pub const SECURITY_KINDS: u8 = 100;
+pub const ROUTING_KINDS: u8 = 120;
+pub const EGRESS_KINDS: u8 = 140;
+pub const QUEUE_KINDS: u8 = 160;
 
 /// Input: an entry, or a part of one. Returns 0 for an entry, 1 for a part.
 pub fn entry(bytes: &[u8]) -> Option<u8> {
@@ -228,36 +228,4 @@ fn same<T: Debug>(
     let Ok(value) = decode(bytes) else { return false };
     assert_eq!(encode(&value), bytes, "{value:?} has one form");
     true
-}
-
-#[cfg(test)]
-mod tests {
-    use bessemer_corpus::{Heap, check};
-
-    #[global_allocator]
-    static HEAP: Heap = Heap;
-
-    #[test]
-    fn an_entry_has_one_form_or_is_refused() {
-        check("engine_entry", [0, 1], 5000, super::entry);
-    }
-
-    #[test]
-    fn a_request_has_one_form_or_is_refused() {
-        // The commands that are left out have the fields of a listed one.
-        let security = [1, 3, 4, 6].map(|number| super::SECURITY_KINDS + number);
-        let routing = [1, 2, 3, 5, 6].map(|number| super::ROUTING_KINDS + number);
-        let queue = (1..=7).map(|number| super::QUEUE_KINDS + number);
-        let kinds = (0..=23)
-            .chain(security)
-            .chain(routing)
-            .chain(queue)
-            .chain([33, super::EGRESS_KINDS + 4]);
-        check("engine_request", kinds, 5000, super::request);
-    }
-
-    #[test]
-    fn a_row_has_one_form_or_is_refused() {
-        check("engine_row", 0..super::ROW_KINDS, 5000, super::row);
-    }
 }

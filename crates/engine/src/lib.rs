@@ -14,9 +14,12 @@ mod deployment;
 mod egress;
 mod engine;
 mod fault;
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod group;
+#[cfg(feature = "internals")]
+#[doc(hidden)]
+pub mod internals;
 #[cfg(feature = "invariants")]
 pub mod invariants;
 mod json;

@@ -2,11 +2,11 @@
 //!
 //! Not here: what a verb does; lanes and time (`engine.rs`).
 
-pub(crate) mod retry;
+pub mod retry;
 pub(crate) mod settle;
 pub(crate) mod told;
 pub(crate) mod transaction;
-pub(crate) mod work;
+pub mod work;
 
 use bessemer_model::{Command, Origin, Outcome, ProjectId, Rejection, Request, RoutingCommand};
 
@@ -19,7 +19,7 @@ use crate::state::{Allowance, State};
 use crate::{egress, group, notify, project, push, queue, route, security, task_group};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
-pub(crate) fn apply_request(
+pub fn apply_request(
     state: &mut State,
     request: Request,
 ) -> Result<Result<Outcome, Rejection>, Fault> {

@@ -30,7 +30,7 @@ use crate::tables::{message, read};
 
 /// Who keeps the outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Keeper {
+pub enum Keeper {
     Project,
     Group,
 }
@@ -51,7 +51,7 @@ impl Keeper {
 
 /// What is stored under an idempotency key.
 #[derive(PartialEq, Debug)]
-pub(crate) enum Key {
+pub enum Key {
     /// The outcome of an earlier request.
     Known(Outcome),
     New(Retention),
@@ -59,7 +59,7 @@ pub(crate) enum Key {
 
 /// How long the outcome of a new key is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Retention {
+pub enum Retention {
     /// `RETRY_KEY_LIFE`.
     Long,
     /// `SHORT_KEY_LIFE`.
@@ -71,7 +71,7 @@ pub(crate) enum Retention {
 }
 
 /// Finds the outcome of an earlier request, or decides how long that of a new one is kept.
-pub(crate) fn check(
+pub fn check(
     state: &State,
     keeper: Keeper,
     project: &ProjectId,
@@ -181,7 +181,8 @@ pub(crate) fn change(
 #[cfg(feature = "mutants")]
 pub fn forget_keyed_outcomes(kv: &impl bessemer_seam::kv::Kv) -> std::io::Result<()> {
     let mut batch = bessemer_seam::kv::WriteBatch::default();
-    kv.view().scan(Table::Row, b"D", b"E", &mut |key, _| {
+    let all = crate::tables::prefixes::row::IDEMPOTENCY_KEY;
+    kv.view().scan(Table::Row, &all, &crate::tables::end_of(&all), &mut |key, _| {
         batch.delete(Table::Row, key);
         std::ops::ControlFlow::Continue(())
     })?;
@@ -263,85 +264,4 @@ fn fill_message(
         None => metadata.extras = content::find_extras(&state.rows, *id)?,
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use bessemer_model::limits::GENERATED_KEY_PREFIX;
-    use bessemer_model::{ClusterState, GroupId, Quota, Usage};
-    use bessemer_seam::kv_memory::MemoryKv;
-
-    use super::*;
-    use crate::state::OpenProject;
-    use crate::state::core::Core;
-    use crate::state::overlay::Overlay;
-    use crate::tables::project::ProjectRow;
-
-    fn state(version: ClusterVersion, retry_keys: u64) -> State {
-        let rows = Overlay::new(Box::new(MemoryKv::new()));
-        let cluster = ClusterState { version, ..ClusterState::default() };
-        let core = Core { retry_keys, cluster, ..Core::default() };
-        State::new(GroupId(0), rows, core, BTreeMap::new())
-    }
-
-    fn decide(state: &State, keeper: Keeper, key: &str, adds: bool) -> Result<Key, Rejection> {
-        let retry = RetryKey { key: key.into(), request_hash: [1; 16] };
-        check(state, keeper, &ProjectId::new("p"), &retry, adds).map_err(|refusal| match refusal {
-            Refusal::Rejected(rejection) => rejection,
-            Refusal::Fault(fault) => panic!("{fault}"),
-        })
-    }
-
-    #[test]
-    fn the_group_keeps_a_bounded_number() {
-        let answer = |version, kept| decide(&state(version, kept), Keeper::Group, "k", false);
-        let limit = PROJECT_RETRY_KEYS_MAX;
-        assert_eq!(answer(ClusterVersion::V1, limit - 1), Ok(Key::New(Retention::Long)));
-        let over = Rejection::OverQuota { what: Quotum::RetryKeys, limit };
-        assert_eq!(answer(ClusterVersion::V1, limit), Err(over));
-        assert_eq!(answer(ClusterVersion::V2, limit), Ok(Key::New(Retention::None)));
-    }
-
-    #[test]
-    fn short_lived_keys_are_bounded_and_never_block_an_ack() {
-        let mut state = state(ClusterVersion::V2, 0);
-        let quota = Quota { retry_keys_max: 0, ..Quota::default() };
-        let usage = Usage { short_keys: SHORT_KEYS_MAX, ..Usage::default() };
-        let row =
-            ProjectRow { number: 1, name: "p".into(), quota, usage, counters: Default::default() };
-        state.save_project(&OpenProject { id: ProjectId::new("p"), row: Box::new(row) });
-        let generated = format!("{GENERATED_KEY_PREFIX}1");
-        for key in ["k", &generated] {
-            assert_eq!(decide(&state, Keeper::Project, key, false), Ok(Key::New(Retention::None)));
-        }
-        let over = Rejection::OverQuota { what: Quotum::ShortKeys, limit: SHORT_KEYS_MAX };
-        assert_eq!(decide(&state, Keeper::Project, &generated, true), Err(over));
-    }
-
-    #[test]
-    fn outbox_keys_have_their_own_quota_from_version_5() {
-        let answer = |version, outbox_keys| {
-            let mut state = state(version, 0);
-            let quota = Quota { retry_keys_max: 0, ..Quota::default() };
-            let (usage, counters) = (Usage { outbox_keys, ..Usage::default() }, Default::default());
-            let row = Box::new(ProjectRow { number: 1, name: "p".into(), quota, usage, counters });
-            state.save_project(&OpenProject { id: ProjectId::new("p"), row });
-            decide(&state, Keeper::Project, &format!("{}1", outbox::KEY_PREFIX), true)
-        };
-        let over = |what, limit| Err(Rejection::OverQuota { what, limit });
-        let limit = outbox::KEYS_MAX;
-        assert_eq!(answer(ClusterVersion::V4, 0), over(Quotum::RetryKeys, 0));
-        assert_eq!(answer(ClusterVersion::V5, limit - 1), Ok(Key::New(Retention::Outbox)));
-        assert_eq!(answer(ClusterVersion::V5, limit), over(Quotum::OutboxKeys, limit));
-    }
-
-    #[test]
-    fn keys_of_two_projects_never_meet_in_the_group() {
-        let key = |project: &str, key: &str| retry::group_key(&ProjectId::new(project), key);
-        assert_ne!(key("a", "bc"), key("ab", "c"));
-        assert_ne!(key("1", "1k"), key("11", "k"));
-        assert_ne!(key("", "01k"), key("1", "k"));
-    }
 }

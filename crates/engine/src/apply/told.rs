@@ -54,7 +54,7 @@ pub enum PartResult {
 
 /// Effects of the entry being applied: each once, in order.
 #[derive(Default, Debug)]
-pub(crate) struct Effects {
+pub struct Effects {
     list: Vec<Effect>,
     /// Without `TaskChanged`, which is the most frequent, and is cheaper to find by its id.
     seen: BTreeSet<Effect>,

@@ -22,6 +22,7 @@ use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::garbage;
 use crate::tables::package::{self, PackageRow};
 use crate::tables::pool::{self, PoolRow};
+use crate::tables::prefixes::row;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::task::{self, TaskRow};
@@ -143,7 +144,7 @@ pub(crate) fn apply(
 
 /// A code's row, on loan.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenCode {
+pub struct OpenCode {
     pub id: CodeId,
     pub row: CodeRow,
 }
@@ -320,10 +321,10 @@ impl State {
 
     /// A number for a new code, task, schedule or package: never given twice, by no group.
     pub fn next_number(&mut self) -> Result<u64, Fault> {
-        let last = self.rows.get(Table::Row, usage::LAST_NUMBER)?;
+        let last = self.rows.get(Table::Row, row::LAST_NUMBER.bytes())?;
         let first = u64::from(self.group.0) << MESSAGE_SEQ_BITS;
         let number = last.map_or(Ok(first), |bytes| number_at(&bytes, 0))? + 1;
-        let key = usage::LAST_NUMBER.to_vec();
+        let key = row::LAST_NUMBER.to_vec();
         self.rows.put(Table::Row, key, number.to_be_bytes().to_vec());
         Ok(number)
     }

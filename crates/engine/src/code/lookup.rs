@@ -12,6 +12,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::paging::{Page, each};
 use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::prefixes::row;
 use crate::tables::runner::RunnerRow;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::{number_at, read};
@@ -87,7 +88,7 @@ fn running_by_revision(
     project: u64,
 ) -> Result<BTreeMap<u32, u64>, Fault> {
     let (all, mut runners, mut tasks) = (Page::first(usize::MAX), Vec::new(), Vec::new());
-    each(view, Table::Row, b"N", &all, &mut |key, value| {
+    each(view, Table::Row, row::RUNNER.bytes(), &all, &mut |key, value| {
         let has_tasks = RunnerRow::decode(value).map(|row| row.tasks.contains_key(&project));
         runners.push((RunnerId::new(String::from_utf8_lossy(&key[1..])), has_tasks));
     })?;

@@ -8,6 +8,6 @@ pub(crate) mod lookup;
 pub(crate) mod move_waiting;
 pub(crate) mod pause;
 pub(crate) mod policy;
-pub(crate) mod put;
+pub mod put;
 pub(crate) mod unknown;
 pub(crate) mod window;

@@ -21,7 +21,8 @@ use crate::paging::{Page, each};
 use crate::queue::check_length;
 use crate::state::{OpenProject, State};
 use crate::tables::code::{self, Registration, RevisionRow};
-use crate::tables::task::{self, TaskRow};
+use crate::tables::prefixes::index;
+use crate::tables::task::TaskRow;
 use crate::tables::task_flow::Unregistered;
 use crate::tables::timer::Timer;
 use crate::tables::{end_of, number_at, number_key};
@@ -163,7 +164,7 @@ pub(super) fn adopt_waiting(
     from: Option<Vec<u8>>,
     count: usize,
 ) -> Result<usize, Fault> {
-    let (prefix, count) = (number_key(task::WAITING[0], code.id.0), count.min(TASKS_PER_STEP));
+    let (prefix, count) = (number_key(index::WAITING_TASK, code.id.0), count.min(TASKS_PER_STEP));
     let from = from.unwrap_or_else(|| prefix.clone());
     let mut keys = state.rows.list(Table::Index, &from, &end_of(&prefix), count + 1)?;
     if let Some((next, _)) = keys.split_off(count.min(keys.len())).pop() {

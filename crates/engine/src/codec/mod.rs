@@ -3,7 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod application;
 pub(crate) mod batch;
-pub(crate) mod bytes;
+pub mod bytes;
 pub(crate) mod code_limits;
 pub(crate) mod egress;
 pub mod entry;
@@ -28,7 +28,7 @@ pub(crate) mod step;
 pub(crate) mod stream;
 pub(crate) mod task_group;
 pub(crate) mod task_options;
-pub(crate) mod trace;
+pub mod trace;
 pub mod work;
 pub mod work_fields;
 mod work_values;

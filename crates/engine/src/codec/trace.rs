@@ -6,9 +6,9 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 /// Forms of an item in a list.
-const ABSENT: u8 = 0;
+pub const ABSENT: u8 = 0;
 const GIVEN: u8 = 1;
-const AS_PREVIOUS: u8 = 2;
+pub const AS_PREVIOUS: u8 = 2;
 
 pub(crate) fn put_trace(writer: &mut Writer, trace: &TraceContext) {
     writer.raw(&trace.trace_id());
@@ -24,7 +24,7 @@ pub(crate) fn take_trace(reader: &mut Reader<'_>) -> Result<TraceContext, Decode
 
 /// A field with the context of each item of a command, if any has one. A repeated context, as a
 /// request's header gives it to all items, takes one byte.
-pub(crate) fn put_traces<'a>(
+pub fn put_traces<'a>(
     writer: &mut Writer,
     tag: u8,
     traces: impl Iterator<Item = Option<&'a TraceContext>> + Clone,
@@ -47,7 +47,7 @@ pub(crate) fn put_traces<'a>(
 }
 
 /// What `put_traces` wrote. Each value has one form.
-pub(crate) fn take_traces<'a>(
+pub fn take_traces<'a>(
     reader: &mut Reader<'_>,
     tag: u8,
     slots: impl Iterator<Item = &'a mut Option<TraceContext>>,
@@ -72,34 +72,4 @@ pub(crate) fn take_traces<'a>(
         previous.map(drop).ok_or_else(|| reader.malformed())
     });
     found.map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn encode(traces: &[Option<TraceContext>]) -> Vec<u8> {
-        let mut writer = Writer::default();
-        put_traces(&mut writer, 7, traces.iter().map(Option::as_ref));
-        writer.finish()
-    }
-
-    fn decode(bytes: &[u8], count: usize) -> Result<Vec<Option<TraceContext>>, DecodeError> {
-        let (mut reader, mut traces) = (Reader::new("traces", bytes), vec![None; count]);
-        take_traces(&mut reader, 7, traces.iter_mut())?;
-        reader.end()?;
-        Ok(traces)
-    }
-
-    #[test]
-    fn a_list_of_traces_has_one_compact_form() {
-        let trace = |id| TraceContext::new([id; 16], [id; 8], 1, "a=b");
-        let mixed = [None, trace(1), None, trace(1), trace(2), trace(1)];
-        assert_eq!(decode(&encode(&mixed), 6).unwrap(), mixed);
-        assert!(encode(&[None, None]).is_empty());
-        let one = encode(&[trace(1)]);
-        assert_eq!(encode(&vec![trace(1); 100]).len(), one.len() + 99);
-        assert!(decode(&[&one[..], &one[1..]].concat(), 2).is_err());
-        assert!(decode(&[7, ABSENT], 1).is_err() && decode(&[7, AS_PREVIOUS], 1).is_err());
-    }
 }

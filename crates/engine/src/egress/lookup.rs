@@ -12,7 +12,8 @@ use core::net::Ipv4Addr;
 
 use crate::fault::Fault;
 use crate::paging::{Page, each};
-use crate::tables::egress::{self, ProjectEgress, REGISTRY_KEY, Registry};
+use crate::tables::egress::{self, ProjectEgress, Registry};
+use crate::tables::prefixes::row;
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::{number_at, read};
 
@@ -86,7 +87,7 @@ pub(crate) fn project_view(
 }
 
 pub(crate) fn read_registry(view: &dyn KvRead) -> Result<Registry, Fault> {
-    Ok(read(view, Table::Row, REGISTRY_KEY, Registry::decode)?.unwrap_or_default())
+    Ok(read(view, Table::Row, row::EGRESS_ADDRESSES.bytes(), Registry::decode)?.unwrap_or_default())
 }
 
 pub(crate) fn read_project(view: &dyn KvRead, number: u64) -> Result<Option<ProjectEgress>, Fault> {
@@ -96,8 +97,14 @@ pub(crate) fn read_project(view: &dyn KvRead, number: u64) -> Result<Option<Proj
 pub(crate) fn read_projects(view: &dyn KvRead) -> Result<Vec<(u64, ProjectEgress)>, Fault> {
     let mut rows = Vec::new();
     let decode = |key: &[u8], value: &[u8]| Ok((number_at(key, 1)?, ProjectEgress::decode(value)?));
-    each(view, Table::Row, egress::PROJECTS, &Page::first(usize::MAX), &mut |key, value| {
-        rows.push(decode(key, value));
-    })?;
+    each(
+        view,
+        Table::Row,
+        row::PROJECT_EGRESS.bytes(),
+        &Page::first(usize::MAX),
+        &mut |key, value| {
+            rows.push(decode(key, value));
+        },
+    )?;
     rows.into_iter().collect()
 }

@@ -14,7 +14,8 @@ use bessemer_seam::kv::Table;
 use crate::egress::lookup::read_registry;
 use crate::fault::Refusal;
 use crate::state::State;
-use crate::tables::egress::{REGISTRY_KEY, Registry};
+use crate::tables::egress::Registry;
+use crate::tables::prefixes::row;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -42,5 +43,5 @@ pub(crate) fn apply(
 }
 
 fn save(state: &mut State, registry: &Registry) {
-    state.rows.put(Table::Row, REGISTRY_KEY, registry.encode());
+    state.rows.put(Table::Row, row::EGRESS_ADDRESSES.bytes(), registry.encode());
 }

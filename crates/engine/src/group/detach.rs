@@ -24,8 +24,9 @@ use crate::schedule::overlap;
 use crate::security::audit;
 use crate::state::State;
 use crate::tables::message::{MessageRow, MessageState};
+use crate::tables::prefixes::row;
 use crate::tables::runner::RunnerRow;
-use crate::tables::{egress, end_of, lane, number_at, queue, usage};
+use crate::tables::{end_of, lane, number_at, queue};
 
 /// Meta row with `Detach::salt`.
 pub(crate) const SALT_KEY: &str = "engine/salt";
@@ -55,14 +56,14 @@ pub(crate) fn group(state: &mut State, detach: &Detach<'_>) -> Result<(), Fault>
         state.rows.delete(Table::Row, lane::key(node));
     }
     skip_ids(state)?;
-    if state.rows.get(Table::Row, egress::REGISTRY_KEY)?.is_some() {
+    if state.rows.get(Table::Row, row::EGRESS_ADDRESSES.bytes())?.is_some() {
         let mut registry = read_registry(&state.rows)?;
         registry.revision += REVISION_GAP;
         registry.addresses.retain(|_, entry| {
             (entry.holder, entry.revoked) = (None, None);
             entry.owner.is_some()
         });
-        state.rows.put(Table::Row, egress::REGISTRY_KEY, registry.encode());
+        state.rows.put(Table::Row, row::EGRESS_ADDRESSES.bytes(), registry.encode());
     }
     if state.group.0 == 0 && state.is_at_least(ClusterVersion::V2) {
         let event = AuditEvent {
@@ -88,13 +89,18 @@ fn skip_ids(state: &mut State) -> Result<(), Fault> {
     state.core.next_generation += gap(state.core.next_generation, GENERATION_BITS);
     let number = state.next_number()?;
     let last = number + gap(number % (1 << MESSAGE_SEQ_BITS), MESSAGE_SEQ_BITS);
-    state.rows.put(Table::Row, usage::LAST_NUMBER, last.to_be_bytes().to_vec());
+    state.rows.put(Table::Row, row::LAST_NUMBER.bytes(), last.to_be_bytes().to_vec());
     Ok(())
 }
 
 /// The names of all runners.
 pub(crate) fn runners(state: &mut State) -> Result<Vec<RunnerId>, Fault> {
-    let rows = state.rows.list(Table::Row, b"N", &end_of(b"N"), usize::MAX)?;
+    let rows = state.rows.list(
+        Table::Row,
+        row::RUNNER.bytes(),
+        &end_of(row::RUNNER.bytes()),
+        usize::MAX,
+    )?;
     let name = |key: &[u8]| {
         let name = std::str::from_utf8(&key[1..]).map(RunnerId::new);
         name.map_err(|_| Fault::corrupt("a runner's name is not UTF-8", key))
@@ -143,9 +149,14 @@ pub fn expiring_by(view: &dyn KvRead, time: Millis) -> Result<u64, Fault> {
         Ok(())
     };
     let mut result = Ok(());
-    view.scan(Table::Row, b"M", &end_of(b"M"), &mut |key, value| {
-        result = each(key, value);
-        if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
+    view.scan(
+        Table::Row,
+        row::MESSAGE.bytes(),
+        &end_of(row::MESSAGE.bytes()),
+        &mut |key, value| {
+            result = each(key, value);
+            if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        },
+    )?;
     result.map(|()| count)
 }

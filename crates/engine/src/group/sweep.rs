@@ -19,6 +19,7 @@ use crate::state::State;
 use crate::tables::flow::{Entry, Sorted};
 use crate::tables::garbage::{self, ProjectGarbage, StoreGarbage};
 use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::prefixes::row;
 use crate::tables::project::{self, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::retry::{self, RetryRow};
@@ -65,7 +66,7 @@ fn change(state: &mut State) -> Result<(), Fault> {
 /// Sweeps the first ended store. Returns the rows it took, at most `budget`.
 fn sweep_store(state: &mut State, budget: usize) -> Result<usize, Fault> {
     let from = garbage::store_key(state.core.garbage_from);
-    let ended = state.rows.list(Table::Row, &from, &end_of(b"G"), 1)?;
+    let ended = state.rows.list(Table::Row, &from, &end_of(row::DELETED_STORE.bytes()), 1)?;
     let (key, value) =
         ended.first().ok_or_else(|| Fault::corrupt("an ended store has no row", &from))?;
     let store = StoreId(number_at(key, 1)?);
@@ -74,7 +75,7 @@ fn sweep_store(state: &mut State, budget: usize) -> Result<usize, Fault> {
 
     let messages_max = (budget - 1) / MESSAGE_ROWS_MAX;
     let from = message::key(store, garbage.cursor);
-    let to = message::store_end(b'M', store);
+    let to = message::store_end(row::MESSAGE, store);
     let messages = state.rows.list(Table::Row, &from, &to, messages_max)?;
     let (mut left, mut is_done) = (budget - 1, messages.len() < messages_max);
     for (key, value) in &messages {
@@ -179,9 +180,15 @@ fn sweep_message(
 
 /// Sweeps the first ended project: its queues end as if deleted; its tokens, retry keys and work go.
 fn sweep_project(state: &mut State, budget: usize) -> Result<usize, Fault> {
-    let ended = state.rows.list(Table::Row, b"X", &end_of(b"X"), 1)?;
-    let (key, value) =
-        ended.first().ok_or_else(|| Fault::corrupt("an ended project has no row", b"X"))?;
+    let ended = state.rows.list(
+        Table::Row,
+        row::DELETED_PROJECT.bytes(),
+        &end_of(row::DELETED_PROJECT.bytes()),
+        1,
+    )?;
+    let (key, value) = ended.first().ok_or_else(|| {
+        Fault::corrupt("an ended project has no row", row::DELETED_PROJECT.bytes())
+    })?;
     let number = number_at(key, 1)?;
     let mut garbage = ProjectGarbage::decode(value)?;
     let project = ProjectId::new(&*garbage.project);
@@ -242,7 +249,7 @@ fn sweep_tokens(
     left: &mut usize,
 ) -> Result<bool, Fault> {
     let max = *left / PAIR_ROWS;
-    let to = end_of(&number_key(b'Z', number));
+    let to = end_of(&number_key(row::PROJECT_TOKEN, number));
     let rows = state.rows.list(Table::Row, &garbage.tokens_from, &to, max)?;
     for (key, value) in &rows {
         let token: TokenId = project::decode_token(value)?.id;

@@ -20,9 +20,10 @@ use crate::state::State;
 use crate::step::journal;
 use crate::stream;
 use crate::tables::pool::PoolRow;
+use crate::tables::prefixes::{index, row};
 use crate::tables::task::TaskRow;
 use crate::tables::{
-    code, end_of, garbage, login, number_at, number_key, pool, schedule, stats, task, usage,
+    code, end_of, garbage, login, number_at, number_key, schedule, stats, task, usage,
 };
 use crate::task::life::{delete_payload, take_out};
 use crate::task::{by_message, family, history, log, once, unique};
@@ -71,7 +72,12 @@ pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result
 
 /// Nothing is reserved for it any more. Gives how many pools there were.
 fn leave_pools(state: &mut State, project: u64) -> Result<usize, Fault> {
-    let pools = state.rows.list(Table::Row, pool::ALL, &end_of(pool::ALL), POOLS_MAX as usize)?;
+    let pools = state.rows.list(
+        Table::Row,
+        row::POOL.bytes(),
+        &end_of(row::POOL.bytes()),
+        POOLS_MAX as usize,
+    )?;
     for (key, value) in &pools {
         let mut row = PoolRow::decode(value)?;
         if row.reserved.remove(&project).is_some() {
@@ -83,7 +89,7 @@ fn leave_pools(state: &mut State, project: u64) -> Result<usize, Fault> {
 }
 
 fn sweep_tasks(state: &mut State, project: u64, left: &mut usize) -> Result<bool, Fault> {
-    let (cursor, prefix) = (garbage::tasks_key(project), number_key(b'Y', project));
+    let (cursor, prefix) = (garbage::tasks_key(project), number_key(index::PROJECT_TASK, project));
     // What was removed before is not looked at again.
     let from = state.rows.get(Table::Row, &cursor)?.unwrap_or_else(|| prefix.clone());
     let max = *left / TASK_ROWS;
@@ -178,7 +184,7 @@ fn sweep_codes(state: &mut State, project: u64, left: &mut usize) -> Result<bool
 }
 
 fn sweep_schedules(state: &mut State, project: u64, left: &mut usize) -> Result<bool, Fault> {
-    let prefix = number_key(b'u', project);
+    let prefix = number_key(row::PROJECT_SCHEDULE, project);
     let max = *left / SCHEDULE_ROWS;
     let listed = state.rows.list(Table::Row, &prefix, &end_of(&prefix), max)?;
     for (key, _) in &listed {

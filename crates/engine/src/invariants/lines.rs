@@ -12,6 +12,7 @@ use crate::fault::Fault;
 use crate::runner::lookup::{has_function, of_project};
 use crate::tables::code::{self, CodeRow};
 use crate::tables::line::{self, Conditions, Head, Kind, Line, LinesRow, ListRow};
+use crate::tables::prefixes::{index, row};
 use crate::tables::rotation::{self, FIRST_TURN, KeyTurns, Rotation};
 use crate::tables::task_key::KeyRow;
 use crate::tables::{number_at, task, usage};
@@ -22,8 +23,8 @@ const RULE: Rule = Rule::Lines;
 /// From cluster version 6.
 pub(super) fn check(checker: &mut Checker<'_>, view: &dyn KvRead) {
     let mut listed = BTreeMap::<Vec<u8>, BTreeSet<Head>>::new();
-    checker.each(Table::Row, line::LINES, |checker, key, value| {
-        let (id, row) = (CodeId(number_at(key, line::LINES.len())?), LinesRow::decode(value)?);
+    checker.each(Table::Row, row::LINES.bytes(), |checker, key, value| {
+        let (id, row) = (CodeId(number_at(key, row::LINES.len())?), LinesRow::decode(value)?);
         let Some(code) = find_code(checker, id)?.filter(|code| code.waiting > 0) else {
             return Ok(());
         };
@@ -47,7 +48,7 @@ pub(super) fn check(checker: &mut Checker<'_>, view: &dyn KvRead) {
         Ok(())
     });
     check_lists(checker, listed);
-    if checker.row(line::UPGRADE).is_none() {
+    if checker.row(row::LINES_UPGRADE.bytes()).is_none() {
         check_complete(checker, view);
     }
     check_turns(checker);
@@ -93,7 +94,7 @@ fn check_lists(checker: &mut Checker<'_>, listed: BTreeMap<Vec<u8>, BTreeSet<Hea
 /// Every line that has a head is known to its code package's row.
 fn check_complete(checker: &mut Checker<'_>, view: &dyn KvRead) {
     let mut previous = Vec::new();
-    checker.each(Table::Index, task::WAITING, |checker, key, _| {
+    checker.each(Table::Index, index::WAITING_TASK.bytes(), |checker, key, _| {
         let prefix = &key[..key.len().saturating_sub(size_of::<TaskId>())];
         // Another rule reports a task that is missing.
         let id = TaskId(number_at(key, prefix.len())?);
@@ -123,14 +124,14 @@ fn check_turns(checker: &mut Checker<'_>) {
         }
         Ok(())
     });
-    checker.each(Table::Row, rotation::KEYS, |checker, key, value| {
+    checker.each(Table::Row, row::KEY_TURNS.bytes(), |checker, key, value| {
         checker.stored(key, &[("turns", KeyTurns::decode(value)?.count)]);
-        checker.count(&rotation::key(number_at(key, rotation::KEYS.len())?), &[("keys", 1)]);
+        checker.count(&rotation::key(number_at(key, row::KEY_TURNS.len())?), &[("keys", 1)]);
         Ok(())
     });
-    checker.each(Table::Row, rotation::ROTATIONS, |checker, key, value| {
+    checker.each(Table::Row, row::ROTATION.bytes(), |checker, key, value| {
         checker.stored(key, &[("keys", Rotation::decode(value)?.keys)]);
-        if checker.row(&usage::key(number_at(key, rotation::ROTATIONS.len())?)).is_some() {
+        if checker.row(&usage::key(number_at(key, row::ROTATION.len())?)).is_some() {
             checker.allow(Table::Row, key);
         }
         Ok(())

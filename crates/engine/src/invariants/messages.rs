@@ -14,6 +14,7 @@ use super::{Rule, push};
 use crate::fault::Fault;
 use crate::tables::flow::{Entry, Front, Sorted};
 use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::prefixes::row;
 use crate::tables::push::listed_key;
 use crate::tables::queue::{self, QueueRow, StoreOwner};
 use crate::tables::timer::{ExpiryRun, Timer};
@@ -99,7 +100,7 @@ impl Store {
     fn check(checker: &mut Checker<'_>, id: StoreId, is_live: bool) -> Store {
         let mut store = Store { id, is_live, ..Store::default() };
         let channels = push::check_channels(checker, &store);
-        checker.each(Table::Row, &number_key(b'M', id.0), |checker, key, value| {
+        checker.each(Table::Row, &number_key(row::MESSAGE, id.0), |checker, key, value| {
             let (position, row) = (Position(number_at(key, 9)?), MessageRow::decode(value)?);
             check_bodies(checker, &row);
             store.check_placement(checker, position, &row);

@@ -30,6 +30,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use self::checker::{Checker, Rows};
 use crate::fault::Fault;
 use crate::state::core::{self, Core};
+use crate::tables::prefixes::{index, row};
 use crate::tables::timer::Timer;
 use crate::tables::{number_at, read, task};
 
@@ -87,6 +88,7 @@ pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
         })?;
     }
     let mut checker = Checker::new(&rows);
+    check_prefixes(&mut checker, &rows);
     let projects = projects::check(&mut checker);
     messages::check(&mut checker, &projects, group.log_time.after(group.cluster.rewound));
     push::check_statuses(&mut checker);
@@ -105,6 +107,20 @@ pub fn check(view: &dyn KvRead) -> Result<Vec<Violation>, Fault> {
     streams::check(&mut checker, &projects);
     applications::check(&mut checker);
     Ok(checker.finish(|table, key| rule_of_derived(&rows, table, key)))
+}
+
+/// Reports every key whose start is not registered in `tables/prefixes.rs`.
+fn check_prefixes(checker: &mut Checker<'_>, rows: &Rows) {
+    for (table, key) in rows.keys() {
+        let registered = match table {
+            Table::Row => row::ALL,
+            Table::Index => index::ALL,
+            _ => continue,
+        };
+        if !registered.iter().any(|prefix| prefix.matches(key)) {
+            checker.report(Rule::Encoding, *table, key, "has no registered prefix");
+        }
+    }
 }
 
 /// `None` for a row that needs no claim.

@@ -9,6 +9,7 @@ use super::Rule;
 use super::checker::{Checker, number_and_name};
 use crate::tables::deduplication::DeduplicationRow;
 use crate::tables::garbage;
+use crate::tables::prefixes::row;
 use crate::tables::project::ProjectRow;
 use crate::tables::retry::RetryRow;
 use crate::tables::timer::Timer;
@@ -55,7 +56,7 @@ pub(super) fn check(checker: &mut Checker<'_>) -> Projects {
         projects.count(checker, number, &[(counter, 1)]);
         Ok(())
     });
-    checker.each(Table::Row, outbox::ALL, |checker, key, value| {
+    checker.each(Table::Row, row::OUTBOX.bytes(), |checker, key, value| {
         let is_bounded = (1..=STATUSES_MAX).contains(&outbox::decode(value)?.len());
         checker.ensure(is_bounded, Rule::Tasks, key, "has no status, or too many");
         projects.is_live(checker, number_at(key, 1)?, Rule::Tasks, key);

@@ -11,6 +11,7 @@ use super::checker::Checker;
 use super::projects::Projects;
 use crate::fault::Fault;
 use crate::tables::journal::{self, JournalRow};
+use crate::tables::prefixes::row;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::task_group::{self, GroupRow};
 use crate::tables::timer::Timer;
@@ -25,7 +26,7 @@ pub(super) fn count_task(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) {
 }
 
 pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
-    checker.each(Table::Row, journal::JOURNALS, |checker, key, value| {
+    checker.each(Table::Row, row::JOURNAL.bytes(), |checker, key, value| {
         let row = JournalRow::decode(value)?;
         let steps = claim_steps(checker, row.number, row.steps)?;
         checker.ensure(row.tries > 0, Rule::Steps, key, "has no try");

@@ -9,6 +9,7 @@ use super::checker::Checker;
 use super::projects::Projects;
 use crate::fault::Fault;
 use crate::stream::life::decode_deletion;
+use crate::tables::prefixes::row;
 use crate::tables::stream::{self, Chunk, StreamRow};
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
@@ -21,7 +22,7 @@ pub(super) fn count_task(checker: &mut Checker<'_>, id: TaskId, row: &TaskRow) {
 }
 
 pub(super) fn check(checker: &mut Checker<'_>, projects: &Projects) {
-    checker.each(Table::Row, stream::STREAMS, |checker, key, value| {
+    checker.each(Table::Row, row::STREAM.bytes(), |checker, key, value| {
         let row = StreamRow::decode(value)?;
         checker.ensure(row.tries > 0, Rule::Streams, key, "has no try");
         checker.stored(key, &[("charged", row.charged_bytes)]);

@@ -6,6 +6,7 @@ use bessemer_seam::kv::Table;
 
 use super::Rule;
 use super::checker::Checker;
+use crate::tables::prefixes::row;
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::subscription::{self, SubscriptionRow};
@@ -14,7 +15,7 @@ pub(super) fn check(checker: &mut Checker<'_>) {
     let outbox_key = project::key(&ProjectId::new(OUTBOX));
     let outbox = checker.row(&outbox_key).and_then(|row| ProjectRow::decode(row).ok());
     let mut queues = 0;
-    checker.each(Table::Row, subscription::ALL, |checker, key, value| {
+    checker.each(Table::Row, row::SUBSCRIPTION.bytes(), |checker, key, value| {
         let (owner, row) = (subscription::project_of(key)?, SubscriptionRow::decode(value)?);
         let is_live = owner.as_str().is_empty() || checker.row(&project::key(&owner)).is_some();
         checker.ensure(is_live, Rule::Push, key, "has no project");

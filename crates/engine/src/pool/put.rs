@@ -18,7 +18,8 @@ use crate::pool::standing::own_runners;
 use crate::queue::check_time;
 use crate::state::State;
 use crate::tables::end_of;
-use crate::tables::pool::{self, PoolRow};
+use crate::tables::pool::PoolRow;
+use crate::tables::prefixes::row;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -47,7 +48,7 @@ fn check(state: &mut State, pool: &PoolName, settings: &PoolSettings) -> Result<
     let known = state.find_pool(pool)?;
     if known.is_none() {
         let max = POOLS_MAX as usize;
-        let there = state.rows.list(Table::Row, pool::ALL, &end_of(pool::ALL), max);
+        let there = state.rows.list(Table::Row, row::POOL.bytes(), &end_of(row::POOL.bytes()), max);
         if there.map_err(Fault::from)?.len() == max {
             return Err(Rejection::OverQuota { what: Quotum::Pools, limit: POOLS_MAX }.into());
         }

@@ -14,12 +14,13 @@ use crate::fault::Fault;
 use crate::paging::{Page, each};
 use crate::state::State;
 use crate::tables::pool::PoolRow;
+use crate::tables::prefixes::row;
 use crate::tables::runner::RunnerRow;
 
 /// Runners that are here and serve this pool alone.
 pub(crate) fn own_runners(rows: &dyn KvRead, pool: &PoolName) -> Result<Vec<RunnerRow>, Fault> {
     let mut runners = Vec::new();
-    each(rows, Table::Row, b"N", &Page::first(usize::MAX), &mut |_, value| {
+    each(rows, Table::Row, row::RUNNER.bytes(), &Page::first(usize::MAX), &mut |_, value| {
         runners.push(RunnerRow::decode(value));
     })?;
     let runners = runners.into_iter().collect::<Result<Vec<RunnerRow>, _>>()?;

@@ -11,6 +11,7 @@ use crate::fault::Refusal;
 use crate::notify;
 use crate::state::{OpenProject, State};
 use crate::tables::garbage::{self, ProjectGarbage};
+use crate::tables::prefixes::row;
 use crate::tables::{number_key, queue, retry};
 
 pub(crate) fn apply(state: &mut State, project: &ProjectId) -> Result<Outcome, Refusal> {
@@ -31,7 +32,7 @@ fn change(state: &mut State, project: OpenProject) {
     let garbage = ProjectGarbage {
         project: project.id.as_str().into(),
         queues_from: queue::prefix(number),
-        tokens_from: number_key(b'Z', number),
+        tokens_from: number_key(row::PROJECT_TOKEN, number),
         retries_from: retry::prefix(number),
     };
     state.rows.insert(Table::Row, garbage::project_key(number), garbage.encode());

@@ -22,6 +22,7 @@ use crate::queue::lookup::{find_queue, indexed, ready_front};
 use crate::state::core::{self, Core};
 use crate::state::{body, find_message};
 use crate::tables::message::{self, MessageRow};
+use crate::tables::prefixes::row;
 use crate::tables::project::{self, ProjectRow, TokenOwner};
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::retry::{self, RetryRow};
@@ -166,7 +167,7 @@ fn ready(view: &dyn KvRead, queue: &QueueRow, n: usize) -> Result<Vec<MessageRow
 fn unfinished(view: &dyn KvRead, queue: &QueueRow, n: usize) -> Result<Vec<MessageRow>, Fault> {
     const PEEK_SKIPS_MAX: u64 = 10_000;
     let (from, to) =
-        (message::key(queue.store, Position(0)), message::store_end(b'M', queue.store));
+        (message::key(queue.store, Position(0)), message::store_end(row::MESSAGE, queue.store));
     let limit = n + queue.push.failed.min(PEEK_SKIPS_MAX) as usize;
     let rows = list(view, Table::Row, &from, &to, limit)?;
     let mut rows =
@@ -221,7 +222,7 @@ pub fn list_projects(
     previous: &str,
     per_page: u32,
 ) -> Result<Vec<ProjectInfo>, Fault> {
-    let rows = page(view, b"P", previous, "", per_page.saturating_add(1))?;
+    let rows = page(view, row::PROJECT.bytes(), previous, "", per_page.saturating_add(1))?;
     rows.iter()
         .filter(|(key, _)| key[1..] != *OUTBOX.as_bytes())
         .take(per_page as usize)
@@ -269,7 +270,7 @@ pub fn list_tokens(
     per_page: u32,
 ) -> Result<Option<Vec<TokenRecord>>, Fault> {
     let Some(project) = find_project(view, project)? else { return Ok(None) };
-    let rows = page(view, &number_key(b'Z', project.number), previous, "", per_page)?;
+    let rows = page(view, &number_key(row::PROJECT_TOKEN, project.number), previous, "", per_page)?;
     let tokens: Result<Vec<TokenRecord>, _> =
         rows.iter().map(|(_, value)| project::decode_token(value)).collect();
     Ok(Some(tokens?))

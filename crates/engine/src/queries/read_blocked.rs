@@ -16,6 +16,7 @@ use crate::queue::lookup::{find_queue, indexed, plain_ready};
 use crate::queue::ordering;
 use crate::tables::code::{self, CodeRow};
 use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::prefixes::index;
 use crate::tables::queue::QueueRow;
 use crate::tables::{number_at, number_key, read};
 
@@ -49,7 +50,10 @@ pub fn count(
     if let Some(exact) = by_subtraction(READY_PROBE)? {
         return Ok(exact);
     }
-    let (from, to) = (number_key(b'K', queue.store.0), message::store_end(b'K', queue.store));
+    let (from, to) = (
+        number_key(index::ORDERING_WAITER, queue.store.0),
+        message::store_end(index::ORDERING_WAITER, queue.store),
+    );
     if queue.old_parked.0.is_none() && list(view, Table::Index, &from, &to, 1)?.is_empty() {
         return Ok(BoundedCount::default());
     }
@@ -113,7 +117,10 @@ pub fn heads(
 ) -> Result<(Vec<(OrderingKey, Head)>, bool), Fault> {
     let Some(queue) = find_queue(view, project, queue)? else { return Ok((Vec::new(), false)) };
     let (store, mut keys, mut is_partial) = (queue.store, BTreeSet::new(), false);
-    let (mut from, to) = (number_key(b'K', store.0), message::store_end(b'K', store));
+    let (mut from, to) = (
+        number_key(index::ORDERING_WAITER, store.0),
+        message::store_end(index::ORDERING_WAITER, store),
+    );
     while let Some((entry, _)) = list(view, Table::Index, &from, &to, 1)?.pop() {
         if keys.len() == keys_max {
             is_partial = true;

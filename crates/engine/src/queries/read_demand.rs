@@ -30,6 +30,7 @@ use crate::queue::lookup::{plain_ready, worker_queue};
 use crate::runner::lookup::{RunnerView, runners};
 use crate::state::core::{self, Core};
 use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::prefixes::index;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{end_of, garbage, limit, number_at, number_key, read, task_key};
@@ -234,7 +235,7 @@ impl<'a> Census<'a> {
             Some(project) => self.add_functions(project, known)?,
             None => {
                 self.add_codes(known)?;
-                self.add_queues(b"q")?;
+                self.add_queues(index::TRIGGER_QUEUE.bytes())?;
             }
         }
         let all = self.pools.into_iter().map(|(pool, tally)| (pool, tally.demand));
@@ -362,11 +363,11 @@ impl<'a> Census<'a> {
     }
 
     fn add_codes(&mut self, known: &[PoolName]) -> Result<(), Fault> {
-        let (mut from, to) = (task::WAITING.to_vec(), end_of(task::WAITING));
+        let (mut from, to) = (index::WAITING_TASK.to_vec(), end_of(index::WAITING_TASK.bytes()));
         for _ in 0..SOURCES_MAX {
             let mut next = None;
             self.view.scan(Table::Index, &from, &to, &mut |key, _| {
-                next = Some(number_at(key, task::WAITING.len()).map(CodeId));
+                next = Some(number_at(key, index::WAITING_TASK.len()).map(CodeId));
                 ControlFlow::Break(())
             })?;
             let Some(id) = next.transpose()? else { break };
@@ -394,7 +395,11 @@ impl<'a> Census<'a> {
                 self.add_tasks(&code, known)?;
             }
         }
-        if has_functions { self.add_queues(&number_key(b'q', project)) } else { Ok(()) }
+        if has_functions {
+            self.add_queues(&number_key(index::TRIGGER_QUEUE, project))
+        } else {
+            Ok(())
+        }
     }
 
     fn add_tasks(&mut self, code: &Code, known: &[PoolName]) -> Result<(), Fault> {

@@ -10,9 +10,10 @@ use crate::fault::Fault;
 pub use crate::notify::lookup::{DeliveryStatus, status, subscription, subscriptions};
 use crate::paging::list;
 use crate::queue::lookup::find_queue;
+use crate::tables::prefixes::row;
 use crate::tables::push::{Finished, finished_key};
 pub use crate::tables::subscription::SubscriptionRow;
-use crate::tables::subscription::{ALL, prefix, project_of};
+use crate::tables::subscription::{prefix, project_of};
 use crate::tables::{end_of, read};
 
 /// The next project with a subscription. The cluster comes first.
@@ -20,8 +21,8 @@ pub fn next_project(
     view: &dyn KvRead,
     previous: Option<&ProjectId>,
 ) -> Result<Option<ProjectId>, Fault> {
-    let from = previous.map_or(ALL.to_vec(), |project| end_of(&prefix(project)));
-    let first = list(view, Table::Row, &from, &end_of(ALL), 1)?.pop();
+    let from = previous.map_or(row::SUBSCRIPTION.to_vec(), |project| end_of(&prefix(project)));
+    let first = list(view, Table::Row, &from, &end_of(row::SUBSCRIPTION.bytes()), 1)?.pop();
     Ok(first.map(|(key, _)| project_of(&key)).transpose()?)
 }
 

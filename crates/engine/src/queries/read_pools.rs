@@ -14,7 +14,8 @@ pub use crate::pool::lookup::{admits, limits, project_only};
 use crate::pool::standing::standing;
 use crate::queries::read_demand::{self, Demand};
 use crate::runner::lookup::runners;
-use crate::tables::pool::{self, PoolRow};
+use crate::tables::pool::PoolRow;
+use crate::tables::prefixes::row;
 
 /// Pools that are listed only because work waits for them. Any project can invent such names.
 const UNDECLARED_POOLS_MAX: usize = 100;
@@ -82,9 +83,15 @@ pub type Pools = BTreeMap<PoolName, PoolView>;
 
 fn rows(view: &dyn KvRead) -> Result<Vec<(PoolName, PoolRow)>, Fault> {
     let mut rows = Vec::new();
-    each(view, Table::Row, pool::ALL, &Page::first(POOLS_MAX as usize), &mut |key, value| {
-        rows.push((String::from_utf8_lossy(&key[1..]).into_owned(), PoolRow::decode(value)));
-    })?;
+    each(
+        view,
+        Table::Row,
+        row::POOL.bytes(),
+        &Page::first(POOLS_MAX as usize),
+        &mut |key, value| {
+            rows.push((String::from_utf8_lossy(&key[1..]).into_owned(), PoolRow::decode(value)));
+        },
+    )?;
     rows.into_iter().map(|(name, row)| Ok((PoolName::new(name), row?))).collect()
 }
 

@@ -23,6 +23,7 @@ use crate::queue::lookup::find_queue;
 use crate::queue::reservation;
 use crate::state::core::{self, Core};
 use crate::state::find_message;
+use crate::tables::prefixes::index;
 pub use crate::tables::push::LastAttempt;
 use crate::tables::push::{self, DeliveryState, Finished, Try};
 use crate::tables::queue::StoreOwner;
@@ -38,10 +39,15 @@ pub fn push_queues(
     count: usize,
 ) -> Result<(Vec<ListedQueue>, Vec<u8>), Fault> {
     let mut listed = Vec::new();
-    view.scan(Table::Index, from.max(push::LISTED), &end_of(push::LISTED), &mut |key, value| {
-        listed.push((key.to_vec(), StoreOwner::decode(value)));
-        if listed.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
+    view.scan(
+        Table::Index,
+        from.max(index::PUSH_QUEUE.bytes()),
+        &end_of(index::PUSH_QUEUE.bytes()),
+        &mut |key, value| {
+            listed.push((key.to_vec(), StoreOwner::decode(value)));
+            if listed.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        },
+    )?;
     let last = listed.last().filter(|_| listed.len() >= count);
     let next = last.map(|(key, _)| [key.as_slice(), &[0]].concat()).unwrap_or_default();
     let queues = listed.into_iter().map(|(_, owner)| owner.map(|it| (it.project, it.queue)));

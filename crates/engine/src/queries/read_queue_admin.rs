@@ -9,6 +9,7 @@ use crate::fault::Fault;
 use crate::paging::list;
 use crate::project::lookup::find_project;
 use crate::queries::read::text_after;
+use crate::tables::prefixes::index;
 use crate::tables::{annotations, end_of, moves, number_at, queue};
 
 /// The number of the project, if it has the queue.
@@ -51,7 +52,7 @@ pub fn move_tasks(
 
 /// The running move tasks of all live projects of the group: at most one per queue.
 pub fn running_moves(view: &dyn KvRead) -> Result<Vec<(ProjectId, MoveTask)>, Fault> {
-    let (prefix, mut running) = ([moves::RUNNING], Vec::new());
+    let (prefix, mut running) = (index::RUNNING_MOVE, Vec::new());
     for (key, value) in list(view, Table::Index, &prefix, &end_of(&prefix), usize::MAX)? {
         let (number, source) = (number_at(&key, 1)?, QueueName::new(text_after(&key, 9)?));
         let project = ProjectId::new(text_after(&value, 0)?);

@@ -7,6 +7,7 @@ use crate::fault::Fault;
 use crate::paging::{Page, each};
 use crate::queries::read_work::{self, TaskView};
 use crate::tables::number_at;
+use crate::tables::prefixes::index;
 
 /// Up to `count` held tasks older than `after` that `wanted` accepts, newest first. The runners'
 /// slots and the sizes of their batches bound the work.
@@ -18,9 +19,15 @@ pub fn list_held_tasks(
     count: usize,
 ) -> Result<Vec<TaskView>, Fault> {
     let mut ids = Vec::new();
-    each(view, Table::Index, b"O", &Page::first(usize::MAX), &mut |key, _| {
-        ids.push(number_at(key, key.len().saturating_sub(8)));
-    })?;
+    each(
+        view,
+        Table::Index,
+        index::RUNNER_TASK.bytes(),
+        &Page::first(usize::MAX),
+        &mut |key, _| {
+            ids.push(number_at(key, key.len().saturating_sub(8)));
+        },
+    )?;
     let mut ids = ids.into_iter().collect::<Result<Vec<u64>, Fault>>()?;
     for id in ids.clone() {
         let row = read_work::task_of(view, project, TaskId(id))?;

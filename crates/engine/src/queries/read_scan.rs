@@ -20,6 +20,7 @@ use crate::queries::read_messages::MessageStatus;
 use crate::queue::content;
 use crate::tables::flow::{Entry, Sorted};
 use crate::tables::message::{self, MessageRow, MessageState};
+use crate::tables::prefixes::index;
 use crate::tables::queue::QueueRow;
 use crate::tables::{number_at, number_key};
 
@@ -358,7 +359,10 @@ type Encoded = (Point, Vec<u8>);
 
 /// The queue has at most this many blocked messages.
 fn blocked_max(view: &dyn KvRead, queue: &QueueRow) -> Result<u64, Fault> {
-    let (from, to) = (number_key(b'K', queue.store.0), message::store_end(b'K', queue.store));
+    let (from, to) = (
+        number_key(index::ORDERING_WAITER, queue.store.0),
+        message::store_end(index::ORDERING_WAITER, queue.store),
+    );
     let mut is_empty = true;
     let is_read = view.scan_bounded(Table::Index, &from, &to, SKIPS_MAX, &mut |_, _| {
         is_empty = false;

@@ -20,23 +20,24 @@ use crate::queries::read_work::{revision, task_of};
 use crate::security::fence::is_current;
 pub use crate::security::lookup::{active_key, operator, operators, sign_ins};
 use crate::tables::audit::{self, AuditRow};
+use crate::tables::prefixes::row;
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, StoreOwner};
 pub use crate::tables::secret::SecretRow;
 use crate::tables::sign_in as sign_in_table;
-use crate::tables::subscription::{self, SubscriptionRow};
+use crate::tables::subscription::SubscriptionRow;
 use crate::tables::{end_of, login, read, secret as secret_table};
 
 /// The active key, and every key that a stored value is encrypted with. Scans them all.
 pub fn keys_in_use(view: &dyn KvRead) -> Result<Vec<KeyId>, Fault> {
     type Ciphertext = fn(&[u8]) -> Result<Vec<u8>, DecodeError>;
     let kinds: [(&[u8], Ciphertext); 6] = [
-        (subscription::ALL, |row| Ok(SubscriptionRow::decode(row)?.url)),
-        (subscription::ALL, |row| Ok(SubscriptionRow::decode(row)?.heartbeat_url)),
-        (subscription::ALL, |row| Ok(SubscriptionRow::decode(row)?.signing_secret)),
-        (secret_table::ALL, |row| Ok(SecretRow::decode(row)?.ciphertext)),
-        (login::ALL, |row| Ok(login::decode(row)?.sealed)),
-        (project::ALL_TOKENS, |row| {
+        (row::SUBSCRIPTION.bytes(), |row| Ok(SubscriptionRow::decode(row)?.url)),
+        (row::SUBSCRIPTION.bytes(), |row| Ok(SubscriptionRow::decode(row)?.heartbeat_url)),
+        (row::SUBSCRIPTION.bytes(), |row| Ok(SubscriptionRow::decode(row)?.signing_secret)),
+        (row::SECRET.bytes(), |row| Ok(SecretRow::decode(row)?.ciphertext)),
+        (row::REGISTRY_LOGIN.bytes(), |row| Ok(login::decode(row)?.sealed)),
+        (row::PROJECT_TOKEN.bytes(), |row| {
             Ok(project::decode_access_key(row)?.map(|key| key.ciphertext).unwrap_or_default())
         }),
     ];
@@ -111,14 +112,19 @@ pub fn sign_in(view: &dyn KvRead, id: &TokenId) -> Result<Option<SignInRecord>, 
 /// The id of the live project numbered `number`. Scans the projects; the result never changes.
 pub fn project_id(view: &dyn KvRead, number: u64) -> Result<Option<ProjectId>, Fault> {
     let mut found = Ok(None);
-    view.scan(Table::Row, b"P", &end_of(b"P"), &mut |key, value| {
-        found = match ProjectRow::decode(value) {
-            Ok(row) if row.number != number => return ControlFlow::Continue(()),
-            Ok(_) => Ok(Some(ProjectId::new(String::from_utf8_lossy(&key[1..])))),
-            Err(error) => Err(error.into()),
-        };
-        ControlFlow::Break(())
-    })?;
+    view.scan(
+        Table::Row,
+        row::PROJECT.bytes(),
+        &end_of(row::PROJECT.bytes()),
+        &mut |key, value| {
+            found = match ProjectRow::decode(value) {
+                Ok(row) if row.number != number => return ControlFlow::Continue(()),
+                Ok(_) => Ok(Some(ProjectId::new(String::from_utf8_lossy(&key[1..])))),
+                Err(error) => Err(error.into()),
+            };
+            ControlFlow::Break(())
+        },
+    )?;
     found
 }
 
@@ -173,12 +179,17 @@ pub fn audit(
         return Ok(Vec::new());
     }
     let mut rows = Vec::new();
-    view.scan(Table::Row, &audit::key(before - 1), &end_of(audit::ALL), &mut |_, value| {
-        match AuditRow::decode(value) {
-            Ok(row) if wanted.is_some_and(|number| number != row.project_number) => {}
-            row => rows.push(row.map(|row| row.record)),
-        }
-        if rows.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
+    view.scan(
+        Table::Row,
+        &audit::key(before - 1),
+        &end_of(row::AUDIT.bytes()),
+        &mut |_, value| {
+            match AuditRow::decode(value) {
+                Ok(row) if wanted.is_some_and(|number| number != row.project_number) => {}
+                row => rows.push(row.map(|row| row.record)),
+            }
+            if rows.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        },
+    )?;
     Ok(rows.into_iter().collect::<Result<_, _>>()?)
 }

@@ -27,6 +27,7 @@ pub use crate::tables::batch::BatchTotals;
 use crate::tables::code::{self, CodeRow};
 use crate::tables::message::{self, MessageRow};
 use crate::tables::outcomes::{HourWindow, TaskSums};
+use crate::tables::prefixes::index;
 use crate::tables::queue::{self, QueueRow};
 use crate::tables::schedule::{self, ScheduleRow};
 pub use crate::tables::stats::MissedRuns;
@@ -134,7 +135,8 @@ fn waits_since(view: &dyn KvRead, row: &QueueRow) -> Result<Option<Millis>, Faul
         }
     }
     for (index, from) in indexes {
-        let (from, to) = (message::ready_key(index, from), message::store_end(b'R', index));
+        let (from, to) =
+            (message::ready_key(index, from), message::store_end(index::READY_MESSAGE, index));
         let Some((first, _)) = list(view, Table::Index, &from, &to, 1)?.pop() else { continue };
         positions.push(Position(number_at(&first, 9)?));
     }

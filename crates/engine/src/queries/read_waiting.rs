@@ -17,9 +17,10 @@ use crate::project::lookup::number_of;
 use crate::queries::read_workers;
 use crate::runner::lookup::RunnerView;
 use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::prefixes::{index, row};
 use crate::tables::rotation::{self, FIRST_TURN, round_of};
 use crate::tables::usage::{self, WorkUsage};
-use crate::tables::{end_of, limit, line, number_at, read};
+use crate::tables::{end_of, limit, number_at, read};
 use crate::task::lookup::lines::{OpenList, Search, Taker};
 use crate::task::lookup::startable_code;
 pub use crate::task::lookup::{
@@ -78,7 +79,13 @@ pub fn startable_codes(
     first: CodeId,
     count: usize,
 ) -> Result<Vec<CodeId>, Fault> {
-    let keys = list(view, Table::Index, &code::startable_key(first), &end_of(b"A"), count)?;
+    let keys = list(
+        view,
+        Table::Index,
+        &code::startable_key(first),
+        &end_of(index::STARTABLE_CODE.bytes()),
+        count,
+    )?;
     keys.iter().map(|(key, _)| number_at(key, 1).map(CodeId)).collect()
 }
 
@@ -98,7 +105,7 @@ pub fn next_codes(
     runners: &[&RunnerView],
     depth: usize,
 ) -> Result<Option<NextCodes>, Fault> {
-    if view.show(Table::Row, line::UPGRADE, &mut |_| ())? {
+    if view.show(Table::Row, row::LINES_UPGRADE.bytes(), &mut |_| ())? {
         return Ok(None);
     }
     let (mut fleets, mut next) = (BTreeMap::<_, Vec<_>>::new(), NextCodes::default());

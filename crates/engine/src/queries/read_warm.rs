@@ -10,6 +10,7 @@ use crate::fault::Fault;
 use crate::paging::{Page, each};
 use crate::queries::{read_pools, read_security};
 use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::prefixes::index;
 use crate::tables::{garbage, number_at, read};
 
 /// `Job::warm` without variables; `None` unless the revision is warm.
@@ -35,8 +36,8 @@ pub(crate) fn warm_job(
 /// Up to `count` codes whose newest revision has a `warm_min`, the oldest first.
 pub fn standby_codes(view: &dyn KvRead, count: usize) -> Result<Vec<CodeId>, Fault> {
     let mut ids = Vec::new();
-    each(view, Table::Index, code::STANDBY, &Page::first(count), &mut |key, _| {
-        ids.push(number_at(key, code::STANDBY.len()).map(CodeId));
+    each(view, Table::Index, index::STANDBY_CODE.bytes(), &Page::first(count), &mut |key, _| {
+        ids.push(number_at(key, index::STANDBY_CODE.len()).map(CodeId));
     })?;
     ids.into_iter().collect()
 }

@@ -33,6 +33,7 @@ pub(super) use crate::queries::task_view::task_view;
 pub use crate::runner::lookup::{RunnerView, runners};
 pub use crate::schedule::name::named_schedule;
 use crate::tables::code::{self, CodeRow, RevisionRow};
+use crate::tables::prefixes::{index, row};
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::schedule::{self, ScheduleRow};
 pub use crate::tables::source::BatchCounts;
@@ -318,7 +319,7 @@ pub fn list_tasks(
 ) -> Result<(Vec<TaskView>, Option<TaskId>), Fault> {
     let mut found = Vec::new();
     let Some(project) = number_of(view, project)? else { return Ok((found, None)) };
-    let (prefix, mut skip) = (number_key(b'Y', project), page.skip);
+    let (prefix, mut skip) = (number_key(index::PROJECT_TASK, project), page.skip);
     let (mut after, mut looked) = (page.after, 0);
     while looked < looked_max {
         // Few are wanted mostly, and the first do.
@@ -366,9 +367,15 @@ pub fn list_schedules(
     let Some(project) = number_of(view, project)? else { return Ok(Vec::new()) };
     let mut ids = Vec::new();
     let after = page.after.map(|ScheduleId(number)| number.to_be_bytes().to_vec());
-    each(view, Table::Row, &number_key(b'u', project), &page.by(after), &mut |key, _| {
-        ids.push(number_at(key, 9).map(ScheduleId));
-    })?;
+    each(
+        view,
+        Table::Row,
+        &number_key(row::PROJECT_SCHEDULE, project),
+        &page.by(after),
+        &mut |key, _| {
+            ids.push(number_at(key, 9).map(ScheduleId));
+        },
+    )?;
     let missing = |id| Fault::corrupt("a listed schedule is missing", schedule::key(id));
     let views = ids.into_iter().map(|id| {
         let id = id?;
@@ -405,13 +412,18 @@ pub fn unplanned(
     count: usize,
 ) -> Result<Vec<Unplanned>, Fault> {
     let mut ids = Vec::new();
-    view.scan(Table::Index, &schedule::unplanned_key(first), &end_of(b"E"), &mut |key, _| {
-        if ids.len() == count {
-            return ControlFlow::Break(());
-        }
-        ids.push(number_at(key, 1).map(ScheduleId));
-        ControlFlow::Continue(())
-    })?;
+    view.scan(
+        Table::Index,
+        &schedule::unplanned_key(first),
+        &end_of(index::UNPLANNED_SCHEDULE.bytes()),
+        &mut |key, _| {
+            if ids.len() == count {
+                return ControlFlow::Break(());
+            }
+            ids.push(number_at(key, 1).map(ScheduleId));
+            ControlFlow::Continue(())
+        },
+    )?;
     let missing = |id| Fault::corrupt("a schedule without a plan is missing", schedule::key(id));
     let mut unplanned = Vec::new();
     for schedule in ids {

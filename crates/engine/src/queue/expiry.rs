@@ -26,7 +26,7 @@ pub(crate) fn bucket(until: Millis) -> Millis {
 
 /// A run on loan to a command: most messages of one are of the same run.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenRun {
+pub struct OpenRun {
     timer: Timer,
     run: ExpiryRun,
 }

@@ -13,6 +13,7 @@ use crate::project::lookup::find_project;
 use crate::queue::placement::Next;
 use crate::tables::code::{self, CodeRow, RevisionRow};
 use crate::tables::message::{self, MessageRow};
+use crate::tables::prefixes::index;
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, QueueRow, StoreOwner};
 use crate::tables::usage::{self, WorkUsage};
@@ -93,7 +94,13 @@ pub(crate) fn plain_ready(
     let count_max = queue.unsent() - queue.flow.sorted_ready();
     let limit = limit.min(usize::try_from(count_max).unwrap_or(usize::MAX));
     let from = message::ready_key(queue.store, queue.ready_from);
-    let pairs = list(view, Table::Index, &from, &message::store_end(b'R', queue.store), limit)?;
+    let pairs = list(
+        view,
+        Table::Index,
+        &from,
+        &message::store_end(index::READY_MESSAGE, queue.store),
+        limit,
+    )?;
     pairs.iter().map(|(key, _)| number_at(key, 9).map(Position)).collect()
 }
 
@@ -118,9 +125,9 @@ pub fn ready_queues(
     queues_max: usize,
     messages_max: usize,
 ) -> Result<(Vec<ReadyQueue>, Vec<u8>), Fault> {
-    let first = from.max(b"q");
+    let first = from.max(index::TRIGGER_QUEUE.bytes());
     let mut keys: Vec<Vec<u8>> = Vec::new();
-    view.scan(Table::Index, first, &end_of(b"q"), &mut |key, _| {
+    view.scan(Table::Index, first, &end_of(index::TRIGGER_QUEUE.bytes()), &mut |key, _| {
         keys.push(key.to_vec());
         if keys.len() == queues_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;

@@ -32,7 +32,7 @@ pub(crate) mod put;
 pub(crate) mod receive;
 pub(crate) mod redrive;
 pub(crate) mod release;
-pub(crate) mod reservation;
+pub mod reservation;
 pub(crate) mod reserve;
 pub(crate) mod reserve_one;
 pub(crate) mod rotation;

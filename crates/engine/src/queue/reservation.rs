@@ -12,7 +12,7 @@ use crate::state::core::Core;
 use crate::tables::message::{MessageRow, MessageState};
 
 /// The id of `message` under `generation` and `touch`.
-pub(crate) fn mint(
+pub fn mint(
     core: &Core,
     project: &ProjectId,
     message: MessageId,
@@ -23,7 +23,7 @@ pub(crate) fn mint(
 }
 
 /// Whether `id` names the reservation under which the message is held now.
-pub(crate) fn holds(core: &Core, project: &ProjectId, row: &MessageRow, id: ReservationId) -> bool {
+pub fn holds(core: &Core, project: &ProjectId, row: &MessageRow, id: ReservationId) -> bool {
     match row.state {
         MessageState::Reserved { generation, .. }
             if id.generation() < generation && mutants::on(Mutant::EtcdLockWithoutFencing) =>
@@ -75,39 +75,4 @@ fn mac(core: &Core, project: &ProjectId, message: MessageId, generation: u64, to
     let hash = blake3::keyed_hash(&core.secret, &text[..end]);
     let first = hash.as_bytes().first_chunk::<8>().expect("a hash has 32 bytes");
     u64::from_be_bytes(*first)
-}
-
-#[cfg(test)]
-mod tests {
-    use bessemer_model::{GroupId, Position};
-
-    use super::*;
-
-    #[test]
-    fn an_id_holds_for_its_lineage_and_nothing_else() {
-        let core = Core { secret: [7; 32], ..Core::default() };
-        let project = ProjectId::new("p");
-        let row = MessageRow {
-            id: MessageId::new(GroupId(0), 5),
-            body_bytes: 0,
-            state: MessageState::Reserved { until: Some(Millis(9)), generation: 3, touch: 2 },
-            reserved_count: 3,
-            expires_at: Millis(1000),
-            run: Position(5),
-            ordering_key: None,
-            moved_from: None,
-            details: Default::default(),
-        };
-        let minted = |generation, touch| mint(&core, &project, row.id, generation, touch);
-        let held = |id| holds(&core, &project, &row, id);
-        assert!(held(minted(3, 0)) && held(minted(3, 1)) && held(minted(3, 2)));
-        assert!(!held(minted(3, 3)), "a touch that never was");
-        assert!(!held(minted(2, 0)), "an older generation");
-        assert!(!held(ReservationId(minted(3, 0).0 ^ 1)), "a forged MAC");
-        assert!(!holds(&core, &ProjectId::new("q"), &row, minted(3, 0)), "another project");
-        let other = mint(&core, &project, MessageId::new(GroupId(0), 6), 3, 0);
-        assert!(!held(other), "another message");
-        let free = MessageRow { state: MessageState::Ready, ..row.clone() };
-        assert!(!holds(&core, &project, &free, minted(3, 0)), "a free message");
-    }
 }

@@ -12,6 +12,7 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::paging::{Page, each};
+use crate::tables::prefixes::row;
 use crate::tables::read;
 use crate::tables::runner::{self, RunnerRow};
 
@@ -127,8 +128,8 @@ fn with_prefix(view: &dyn KvRead, prefix: &RunnerId) -> Result<Vec<RunnerView>, 
             joined_at,
             ..
         } = row;
-        let id =
-            String::from_utf8(id).map_err(|_| Fault::corrupt("a runner's id is no text", b"N"))?;
+        let id = String::from_utf8(id)
+            .map_err(|_| Fault::corrupt("a runner's id is no text", row::RUNNER.bytes()))?;
         Ok(RunnerView {
             id: RunnerId::new(id),
             incarnation,

@@ -26,6 +26,7 @@ use crate::queue::lookup::{ReadyQueue, ready_queues};
 use crate::runner::{assign, worker};
 use crate::state::State;
 use crate::tables::line::{Fleet, fleet_of};
+use crate::tables::prefixes::{index, row};
 use crate::tables::runner::{self, RunnerRow};
 use crate::tables::usage::WorkUsage;
 use crate::tables::{code, end_of, refill};
@@ -53,7 +54,7 @@ const LIMITS_COMPARED_MAX: usize = 2 * FUNCTION_LIMITS_MAX;
 const PROMOTED_AFTER: Millis = Millis::from_secs(300);
 
 pub(crate) fn enable(state: &mut State, unavailable: &[NodeId]) -> Outcome {
-    state.rows.put(Table::Row, refill::KEY, refill::encode(unavailable));
+    state.rows.put(Table::Row, row::REFILL.bytes(), refill::encode(unavailable));
     lines::wake_all(state);
     Outcome::Done
 }
@@ -261,7 +262,15 @@ impl Round {
     /// Only the placer turns messages into tasks.
     fn defer_queues(&mut self, state: &mut State, has_tasks: bool) -> Result<(), Stop> {
         let count_max = if has_tasks { QUEUES_MAX } else { 0 };
-        let count = state.rows.list(Table::Index, b"q", &end_of(b"q"), count_max + 1)?.len();
+        let count = state
+            .rows
+            .list(
+                Table::Index,
+                index::TRIGGER_QUEUE.bytes(),
+                &end_of(index::TRIGGER_QUEUE.bytes()),
+                count_max + 1,
+            )?
+            .len();
         within(count, count_max)?;
         if count == 0 {
             return Ok(());

@@ -6,7 +6,7 @@ pub(crate) mod create;
 pub(crate) mod fire;
 pub(crate) mod name;
 pub(crate) mod next;
-pub(crate) mod overlap;
+pub mod overlap;
 pub(crate) mod pause;
 pub(crate) mod plan;
 pub(crate) mod run;

@@ -19,7 +19,7 @@ use crate::task::{cancel, submit};
 
 /// A task of a schedule ended in the entry that is applied.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EndedRun {
+pub struct EndedRun {
     schedule: ScheduleId,
     task: TaskId,
     /// What runs in its place.
@@ -100,7 +100,7 @@ fn make(
 
 /// A rejection of `check_room` as a schedule's row stores it. Replicas of every release must write
 /// the same bytes, so this wording is frozen and does not follow `Display`.
-fn stored_text(why: &Rejection) -> String {
+pub fn stored_text(why: &Rejection) -> String {
     let (what, limit) = match why {
         Rejection::OverQuota { what: Quotum::Tasks, limit } => ("tasks without an end", limit),
         Rejection::OverQuota { what: Quotum::PayloadBytes, limit } => {
@@ -112,7 +112,7 @@ fn stored_text(why: &Rejection) -> String {
 }
 
 /// As `stored_text`, from cluster version 4.
-fn stored_text_v4(why: &Rejection) -> String {
+pub fn stored_text_v4(why: &Rejection) -> String {
     let limit = match why {
         Rejection::OverQuota { what: Quotum::Tasks, limit } => limit.to_string(),
         Rejection::OverQuota { what: Quotum::PayloadBytes, limit } => {
@@ -163,25 +163,4 @@ pub(crate) fn follow(state: &mut State) -> Result<(), Fault> {
         state.save_schedule(id, &row)?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stored_rejections_keep_their_released_wording() {
-        let text = |what| stored_text(&Rejection::OverQuota { what, limit: 7 });
-        assert_eq!(
-            stored_text_v4(&Rejection::OverQuota { what: Quotum::PayloadBytes, limit: 4 << 30 }),
-            "The fixed limit of 4 GiB for the payloads of unfinished tasks is reached. Wait, or \
-             cancel some tasks"
-        );
-        let end = "is reached; remove some or ask the operator to raise it";
-        assert_eq!(text(Quotum::Tasks), format!("The limit of 7 tasks without an end {end}"));
-        assert_eq!(
-            text(Quotum::PayloadBytes),
-            format!("The limit of 7 bytes that tasks without an end are given {end}")
-        );
-    }
 }

@@ -11,6 +11,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::audit::{self, AuditRow, Link, List, SENTINEL};
+use crate::tables::prefixes::row;
 use crate::tables::{number_at, read};
 
 pub(crate) fn append(
@@ -23,7 +24,7 @@ pub(crate) fn append(
     }
     let project_number = state.find_project(project)?.map(|project| project.row.number);
     let project = ProjectId::new(&*bounded(project.as_str()));
-    let newest = state.rows.get(Table::Row, audit::NEWEST)?;
+    let newest = state.rows.get(Table::Row, row::AUDIT_NEWEST.bytes())?;
     let mut number = newest.map_or(Ok(0), |bytes| number_at(&bytes, 0))?;
     for event in events {
         number += 1;
@@ -38,7 +39,7 @@ pub(crate) fn append(
         }
         state.rows.insert(Table::Row, audit::key(number), row.encode());
     }
-    state.rows.put(Table::Row, audit::NEWEST, number.to_be_bytes().to_vec());
+    state.rows.put(Table::Row, row::AUDIT_NEWEST.bytes(), number.to_be_bytes().to_vec());
     Ok(())
 }
 

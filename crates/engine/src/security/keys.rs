@@ -10,6 +10,7 @@ use crate::fault::Refusal;
 use crate::notify;
 use crate::security::lookup::active_key;
 use crate::state::State;
+use crate::tables::prefixes::row;
 use crate::tables::secret::{self, SecretRow};
 use crate::tables::{login, project as project_table, read};
 
@@ -23,7 +24,7 @@ pub(crate) fn check(state: &State, ciphertext: &[u8]) -> Result<Option<KeyId>, R
 }
 
 pub(crate) fn activate(state: &mut State, key: KeyId) {
-    state.rows.put(Table::Row, secret::ACTIVE_KEY, secret::encode_key(key));
+    state.rows.put(Table::Row, row::ACTIVE_KEY.bytes(), secret::encode_key(key));
 }
 
 pub(super) fn rotate(state: &mut State, from: Option<KeyId>, key: KeyId) -> Result<(), Refusal> {

@@ -9,7 +9,7 @@ pub(crate) mod keys;
 pub(crate) mod lookup;
 mod operators;
 pub(crate) mod secrets;
-mod sign_ins;
+pub mod sign_ins;
 
 use bessemer_model::limits::{PATTERN_BYTES_MAX, PERMISSIONS_MAX};
 use bessemer_model::rejection::{Counted, Named};

@@ -18,7 +18,7 @@ const PAIR_BYTES: usize = 64;
 
 /// What has been spent. A `check` function charges it too, hence the cells.
 #[derive(Default)]
-pub(crate) struct Budget {
+pub struct Budget {
     rows: Cell<usize>,
     bytes: Cell<usize>,
 }

@@ -27,7 +27,7 @@ const V3_AT: u8 = 7;
 const ADOPTS_HISTORY: u8 = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Core {
+pub struct Core {
     /// Its version is 0 until `InitGroup` was applied.
     pub cluster: ClusterState,
     /// Keys the MAC of reservation ids.

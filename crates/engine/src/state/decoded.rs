@@ -28,7 +28,7 @@ use crate::tables::usage::WorkUsage;
 use crate::tables::worker_version::VersionRow;
 
 /// A value of `Table::Row` that `State::save_row` can keep decoded.
-pub(crate) trait Row: Any + Send + Sync + Debug {
+pub trait Row: Any + Send + Sync + Debug {
     fn to_bytes(&self) -> Vec<u8>;
 
     /// Whether decoding `bytes` gives this row.
@@ -67,7 +67,7 @@ rows! {
 
 /// Who sees a decoded row before it is encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Visibility {
+pub enum Visibility {
     /// Every read does, and a write of bytes under its key replaces it.
     All,
     /// Only `Decoded::find` does. This is the rule of cluster versions up to 4, which keep only

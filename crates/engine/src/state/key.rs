@@ -6,11 +6,11 @@
 use std::cmp::Ordering;
 
 /// Bytes of a key that needs no memory of its own; those of messages and their timers have 8 to 26.
-const SHORT_BYTES_MAX: usize = 30;
+pub const SHORT_BYTES_MAX: usize = 30;
 
 /// Any bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Key {
+pub enum Key {
     /// The bytes, zeros, and last how many the bytes are: these are in the same order as the keys.
     Short([u8; SHORT_BYTES_MAX + 1]),
     Long(Box<[u8]>),
@@ -58,32 +58,5 @@ impl Ord for Key {
 impl PartialOrd for Key {
     fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
         Some(self.cmp(other))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_are_ordered_as_their_bytes_whatever_their_lengths() {
-        let mut all: Vec<Vec<u8>> = Vec::new();
-        for length in 0..=SHORT_BYTES_MAX + 2 {
-            for fill in [0, 1, 0xff] {
-                all.push(vec![fill; length]);
-                for (at, other) in (0..length).flat_map(|at| [(at, 0), (at, 2)]) {
-                    let mut bytes = vec![fill; length];
-                    bytes[at] = other;
-                    all.push(bytes);
-                }
-            }
-        }
-        let keys: Vec<Key> = all.iter().map(|bytes| Key::new(bytes)).collect();
-        for (key, bytes) in keys.iter().zip(&all) {
-            assert_eq!(key.bytes(), bytes);
-            for (other_key, other) in keys.iter().zip(&all) {
-                assert_eq!(key.cmp(other_key), bytes.cmp(other), "{bytes:?} and {other:?}");
-            }
-        }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 const ENTRIES_MAX: usize = 16;
 
-pub(crate) struct Memo<T>(Mutex<VecDeque<(Box<[u8]>, T)>>);
+pub struct Memo<T>(Mutex<VecDeque<(Box<[u8]>, T)>>);
 
 impl<T> Default for Memo<T> {
     fn default() -> Memo<T> {

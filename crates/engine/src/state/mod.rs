@@ -5,17 +5,17 @@
 //! written; a row read into an `OpenProject` or `OpenQueue` is saved before another copy is read.
 
 pub(crate) mod budget;
-pub(crate) mod core;
+pub mod core;
 pub(crate) mod counts;
-pub(crate) mod decoded;
-pub(crate) mod digest;
+pub mod decoded;
+pub mod digest;
 mod gaps;
-pub(crate) mod key;
+pub mod key;
 mod memo;
-pub(crate) mod overlay;
+pub mod overlay;
 mod project_ids;
 mod sorted;
-pub(crate) mod window;
+pub mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,13 +47,14 @@ use crate::tables::code::RevisionRow;
 use crate::tables::flow::{Entry, Sorted};
 use crate::tables::lane::LaneRow;
 use crate::tables::message::{self, MessageRow};
+use crate::tables::prefixes::index;
 use crate::tables::project::{self, ProjectRow};
 use crate::tables::queue::{self, QueueRow, StoreOwner};
 use crate::tables::timer::{self, Timer};
 use crate::tables::{number_at, read};
 
 /// Everything the verbs work on.
-pub(crate) struct State {
+pub struct State {
     pub group: GroupId,
     pub rows: Overlay,
     pub core: Core,
@@ -98,7 +99,7 @@ pub(crate) struct State {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Bodies {
+pub enum Bodies {
     Wanted,
     Unwanted,
 }
@@ -106,7 +107,7 @@ pub(crate) enum Bodies {
 /// What the request being applied may still hand out and move. All reserves of a transaction draw
 /// on one, so a small request never makes a large outcome, nor much work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Allowance {
+pub struct Allowance {
     pub messages: u32,
     /// Bytes of bodies.
     pub bytes: u64,
@@ -124,14 +125,14 @@ impl Allowance {
 
 /// A project's row, on loan.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenProject {
+pub struct OpenProject {
     pub id: ProjectId,
     pub row: Box<ProjectRow>,
 }
 
 /// A queue's row, on loan.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenQueue {
+pub struct OpenQueue {
     pub name: QueueName,
     /// Boxed, because it is large and a command moves it many times.
     pub row: Box<QueueRow>,
@@ -141,7 +142,7 @@ pub(crate) struct OpenQueue {
 
 /// A queue with its project, on loan.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub struct Place {
     pub project: OpenProject,
     pub queue: OpenQueue,
 }
@@ -460,7 +461,12 @@ impl State {
             Ok(next) => return Ok(next),
             Err(from) => message::ready_key(store, from),
         };
-        let next = self.rows.list(Table::Index, &from, &message::store_end(b'R', store), 1)?;
+        let next = self.rows.list(
+            Table::Index,
+            &from,
+            &message::store_end(index::READY_MESSAGE, store),
+            1,
+        )?;
         next.first().map(|(key, _)| number_at(key, 9).map(Position)).transpose()
     }
 
@@ -476,7 +482,7 @@ impl State {
                 Err(horizon) => *horizon,
             };
             let from = message::ready_key(store, horizon);
-            let to = message::store_end(b'R', store);
+            let to = message::store_end(index::READY_MESSAGE, store);
             let pairs = self.rows.list(Table::Index, &from, &to, WINDOW_READ)?;
             let positions = pairs
                 .iter()

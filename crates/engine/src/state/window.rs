@@ -10,20 +10,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use bessemer_model::{Position, StoreId};
 
 /// Keys kept by one window.
-const WINDOW_ITEMS_MAX: usize = 4096;
+pub const WINDOW_ITEMS_MAX: usize = 4096;
 /// Keys read from the index at once.
 pub(crate) const WINDOW_READ: usize = 256;
 /// Keys kept by the windows of all queues: some 16 MiB.
 const READY_ITEMS_MAX: usize = 1 << 18;
 /// Windows kept, empty ones included.
-const READY_WINDOWS_MAX: usize = 1 << 14;
+pub const READY_WINDOWS_MAX: usize = 1 << 14;
 
 /// The front of one index.
 #[derive(Debug)]
-pub(crate) struct Window<T> {
+pub struct Window<T> {
     items: BTreeSet<T>,
     /// Keys from here on are not known; `None` when all are.
-    horizon: Option<T>,
+    pub horizon: Option<T>,
 }
 
 impl<T: Ord + Clone> Window<T> {
@@ -71,27 +71,27 @@ impl<T: Ord + Clone> Window<T> {
         self.items.remove(item);
     }
 
-    fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.items.len()
     }
 }
 
 /// The windows of the indexes that were used last. `K` names an index.
 #[derive(Debug)]
-pub(crate) struct Windows<K, T> {
-    windows: BTreeMap<K, Used<T>>,
+pub struct Windows<K, T> {
+    pub windows: BTreeMap<K, Used<T>>,
     /// Windows by last use, oldest first.
     order: BTreeMap<u64, K>,
     uses: u64,
-    items: usize,
+    pub items: usize,
     /// While a transaction is open: indexes whose windows changed.
     touched: Option<BTreeSet<K>>,
 }
 
-pub(crate) type ReadyWindows = Windows<StoreId, Position>;
+pub type ReadyWindows = Windows<StoreId, Position>;
 
 #[derive(Debug)]
-struct Used<T> {
+pub struct Used<T> {
     window: Window<T>,
     last_use: u64,
 }
@@ -172,56 +172,5 @@ impl<K: Ord + Copy, T: Ord + Clone> Windows<K, T> {
         for store in self.touched.take().unwrap_or_default() {
             self.forget(store);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_window_gives_up_its_far_end() {
-        let mut window = Window::new(0u64);
-        assert_eq!(window.first(), Err(&0));
-        window.extend([], None);
-        for item in 0..=WINDOW_ITEMS_MAX as u64 {
-            window.put(item);
-        }
-        assert_eq!(window.horizon, Some(WINDOW_ITEMS_MAX as u64));
-        window.put(u64::MAX);
-        assert_eq!(window.len(), WINDOW_ITEMS_MAX);
-        for item in 0..WINDOW_ITEMS_MAX as u64 {
-            assert_eq!(window.first(), Ok(Some(&item)));
-            window.remove(&item);
-        }
-        assert_eq!(window.first(), Err(&(WINDOW_ITEMS_MAX as u64)));
-    }
-
-    #[test]
-    fn the_window_used_longest_ago_goes_first() {
-        let mut ready = ReadyWindows::default();
-        let stores = READY_WINDOWS_MAX as u64 + 1;
-        for store in 0..stores {
-            ready.open(StoreId(store), Position(0));
-        }
-        ready.open(StoreId(0), Position(0));
-        ready.shrink(StoreId(0));
-        assert_eq!(ready.windows.len(), READY_WINDOWS_MAX);
-        assert!(ready.windows.contains_key(&StoreId(0)));
-        assert!(!ready.windows.contains_key(&StoreId(1)));
-    }
-
-    #[test]
-    fn a_rollback_forgets_what_changed() {
-        let mut ready = ReadyWindows::default();
-        for store in [1, 2] {
-            ready.open(StoreId(store), Position(0));
-            ready.with(StoreId(store), |window| window.extend([Position(5)], None));
-        }
-        ready.mark();
-        ready.with(StoreId(1), |window| window.remove(&Position(5)));
-        ready.rollback();
-        assert!(!ready.windows.contains_key(&StoreId(1)));
-        assert_eq!(ready.items, 1);
     }
 }

@@ -10,6 +10,7 @@ use crate::codec::activity::{put_consumer, take_consumer};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_time, take_time};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::stats;
 
 const VERSION: u8 = 1;
@@ -21,7 +22,7 @@ pub(crate) fn token_key(project: Option<u64>, id: &TokenId) -> Vec<u8> {
     let id = id.as_str().as_bytes();
     match project {
         Some(number) => [&stats::prefix(number)[..], &[TOKEN], id].concat(),
-        None => [&b"&"[..], id].concat(),
+        None => [row::OPERATOR_TOKEN_TIMES.bytes(), id].concat(),
     }
 }
 

@@ -20,7 +20,7 @@ const WEIGHT: u32 = 16;
 
 /// The moving mean of the run times of a function or a worker, in microseconds; 0 before the first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct RunTime(pub u32);
+pub struct RunTime(pub u32);
 
 impl RunTime {
     /// A function that has not run yet is assumed to be like the other tasks of its worker.
@@ -40,7 +40,7 @@ impl RunTime {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Lookahead {
+pub struct Lookahead {
     /// The newest `Ahead::number`.
     pub count: u64,
     /// Of all its tasks. A task that is assigned ahead waits for those, whatever its own function.

@@ -9,12 +9,13 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_time, take_time};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, read};
 
 const VERSION: u8 = 1;
 
 pub(crate) fn key(number: u64, queue: &QueueName) -> Vec<u8> {
-    bytes_key(b'l', number, queue.as_str().as_bytes())
+    bytes_key(row::ANNOTATIONS, number, queue.as_str().as_bytes())
 }
 
 /// Empty if there is no row.

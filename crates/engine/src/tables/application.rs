@@ -11,6 +11,7 @@ use crate::codec::application::{put_resource, take_resource};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::security::{put_list_field, take_list_field};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
@@ -36,7 +37,7 @@ pub struct ApplicationRow {
 }
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(b'A', project)
+    number_key(row::APPLICATION, project)
 }
 
 /// With an empty name, the prefix of all rows.
@@ -45,7 +46,7 @@ pub(crate) fn key(project: u64, name: &str) -> Vec<u8> {
 }
 
 pub(crate) fn owners_prefix(project: u64) -> Vec<u8> {
-    bytes_key(b'A', project, b"r")
+    bytes_key(row::APPLICATION, project, b"r")
 }
 
 pub(crate) fn owner_key(project: u64, resource: &OwnedResource) -> Vec<u8> {

@@ -9,6 +9,7 @@ use bessemer_model::{Millis, Position, StoreId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
+use crate::tables::prefixes::index;
 
 const VERSION: u8 = 1;
 
@@ -29,7 +30,7 @@ pub(crate) struct Received {
 }
 
 pub(crate) fn key(store: StoreId, attempt: &str) -> Vec<u8> {
-    bytes_key(b'i', store.0, attempt.as_bytes())
+    bytes_key(index::RECEIVE_ATTEMPT, store.0, attempt.as_bytes())
 }
 
 impl AttemptRow {

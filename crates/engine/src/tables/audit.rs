@@ -6,12 +6,10 @@ use bessemer_model::{AuditClass, AuditRecord, Millis, ProjectId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::security::{CLASSES, index_of, put_event, take_event};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
-
-pub(crate) const ALL: &[u8] = b"a";
-pub(crate) const NEWEST: &[u8] = b"f";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct AuditRow {
@@ -41,7 +39,7 @@ pub(crate) struct Link {
 }
 
 pub(crate) fn key(number: u64) -> Vec<u8> {
-    number_key(ALL[0], !number)
+    number_key(row::AUDIT, !number)
 }
 
 impl AuditRow {
@@ -76,7 +74,11 @@ impl List {
     pub fn key(self, number: u64) -> Vec<u8> {
         let project = self.project.map(u64::to_be_bytes);
         let class = [index_of(&CLASSES, &self.class)];
-        bytes_key(b'e', number, &[&class[..], project.as_ref().map_or(&[], |one| one)].concat())
+        bytes_key(
+            row::AUDIT_LINK,
+            number,
+            &[&class[..], project.as_ref().map_or(&[], |one| one)].concat(),
+        )
     }
 }
 

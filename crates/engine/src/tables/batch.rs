@@ -10,7 +10,7 @@ use crate::tables::task::TaskRow;
 /// A task's part in one call of a batch function. It is set from the assignment until the task
 /// waits again.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum BatchCall {
+pub enum BatchCall {
     /// The task that the runner holds. `followers` are in the order of the event, and are dropped
     /// when the call ends.
     First { size: u32, followers: Vec<TaskId> },
@@ -20,7 +20,7 @@ pub(crate) enum BatchCall {
 
 /// The batch settings of a code package's newest revision, and the state of its tasks without a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct BatchWindow {
+pub struct BatchWindow {
     pub batching: Batching,
     /// Since when the oldest task has waited. `None` if no task waits, or if they waited before the
     /// function had batches.

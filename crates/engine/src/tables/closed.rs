@@ -8,7 +8,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Closed {
+pub struct Closed {
     /// Up to `since`: since then none can.
     before: Millis,
     since: Option<Millis>,

@@ -20,6 +20,7 @@ use crate::tables::closed::Closed;
 use crate::tables::code_flow::CodeFlow;
 use crate::tables::code_move::Move;
 use crate::tables::code_policy::CodePolicy;
+use crate::tables::prefixes::{index, row};
 use crate::tables::refill::Recent;
 use crate::tables::{bytes_key, number_key, short_key};
 
@@ -42,7 +43,7 @@ const FOLLOWERS: u8 = 246;
 const RUN_TIME: u8 = 212;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct CodeRow {
+pub struct CodeRow {
     /// Number of its project.
     pub project: u64,
     pub name: CodeName,
@@ -80,7 +81,7 @@ pub(crate) struct CodeRow {
 
 /// Whether tasks were submitted before the code package existed (`code/unknown.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Registration {
+pub enum Registration {
     /// The row is a placeholder, and counts as deleted.
     Unknown,
     /// Some waiting tasks may still lack the registered settings.
@@ -90,7 +91,7 @@ pub(crate) enum Registration {
 
 /// What a revision says, and since when.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct RevisionRow {
+pub struct RevisionRow {
     pub created_at: Millis,
     pub settings: CodeSettings,
     /// Set if the settings name a destination or a timeout: tasks know only their project's number.
@@ -98,32 +99,32 @@ pub(crate) struct RevisionRow {
 }
 
 pub(crate) fn name_key(project: u64, name: &CodeName) -> Vec<u8> {
-    bytes_key(b'C', project, name.as_str().as_bytes())
+    bytes_key(row::CODE_NAME, project, name.as_str().as_bytes())
 }
 
 pub(crate) fn names(project: u64) -> Vec<u8> {
-    number_key(b'C', project)
+    number_key(row::CODE_NAME, project)
 }
 
 /// Like `name_key`, for a placeholder.
 pub(crate) fn unknown_key(project: u64, name: &CodeName) -> Vec<u8> {
-    bytes_key(b'?', project, name.as_str().as_bytes())
+    bytes_key(row::UNKNOWN_CODE, project, name.as_str().as_bytes())
 }
 
 pub(crate) fn unknown_names(project: u64) -> Vec<u8> {
-    number_key(b'?', project)
+    number_key(row::UNKNOWN_CODE, project)
 }
 
 pub(crate) fn key(code: CodeId) -> [u8; 9] {
-    short_key(b'c', code.0)
+    short_key(row::CODE, code.0)
 }
 
 pub(crate) fn pinned_key(code: CodeId, revision: u32) -> Vec<u8> {
-    bytes_key(b'i', code.0, &revision.to_be_bytes())
+    bytes_key(row::DEDUPLICATION_OR_IMAGE, code.0, &revision.to_be_bytes())
 }
 
 pub(crate) fn revision_key(code: CodeId, revision: u32) -> Vec<u8> {
-    bytes_key(b'V', code.0, &revision.to_be_bytes())
+    bytes_key(row::REVISION, code.0, &revision.to_be_bytes())
 }
 
 /// Whose key it is.
@@ -135,22 +136,19 @@ pub(crate) fn revision_at(key: &[u8]) -> Result<u32, Fault> {
 
 /// The prefix of every `needed_key` of the code.
 pub(crate) fn needed(code: CodeId) -> Vec<u8> {
-    number_key(b'v', code.0)
+    number_key(row::REVISION_USERS, code.0)
 }
 
 pub(crate) fn needed_key(code: CodeId, revision: u32) -> Vec<u8> {
-    bytes_key(b'v', code.0, &revision.to_be_bytes())
+    bytes_key(row::REVISION_USERS, code.0, &revision.to_be_bytes())
 }
 
 pub(crate) fn startable_key(code: CodeId) -> Vec<u8> {
-    number_key(b'A', code.0)
+    number_key(index::STARTABLE_CODE, code.0)
 }
 
-/// Begins the keys of all codes with standby instances.
-pub(crate) const STANDBY: &[u8] = b"S";
-
 pub(crate) fn standby_key(code: CodeId) -> Vec<u8> {
-    number_key(STANDBY[0], code.0)
+    number_key(index::STANDBY_CODE, code.0)
 }
 
 impl CodeRow {

@@ -13,7 +13,7 @@ use crate::tables::bucket::Bucket;
 const UNKEYED_TURNS_MAX: usize = 16;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct CodeFlow {
+pub struct CodeFlow {
     pub limits: CodeLimits,
     /// A `LimitsPatch` set the code's `concurrency_max`, so revisions without one keep it.
     pub keeps_concurrency: bool,

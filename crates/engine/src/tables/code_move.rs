@@ -13,7 +13,7 @@ use crate::tables::code::CodeRow;
 use crate::tables::task::TaskRow;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Move {
+pub struct Move {
     /// No attempt starts with an older revision. It never decreases.
     pub revision: u32,
     /// The number of tasks that it moved, without later retries.

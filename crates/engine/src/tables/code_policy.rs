@@ -22,7 +22,7 @@ const ALIAS_CALLS: u8 = 156;
 pub(crate) type Ages = [Option<Millis>; 2];
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct CodePolicy {
+pub struct CodePolicy {
     pub unfinished_max: Option<u64>,
     pub ages: Ages,
     /// At most `FUNCTION_LIMITS_MAX`, in the order in which they were given.
@@ -37,7 +37,7 @@ pub(crate) struct CodePolicy {
 
 /// A function's copy of what a shared limit says, so that readers need only the code's row.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Link {
+pub struct Link {
     pub limit: u64,
     pub name: Box<str>,
     pub limits: CodeLimits,

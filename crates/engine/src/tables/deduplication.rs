@@ -8,12 +8,13 @@ use bessemer_model::{MessageId, OrderingKey, ProjectId, StoreId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 
 /// Names an id within a store. The digest keeps rows and timers short.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Key {
+pub struct Key {
     pub store: StoreId,
     pub digest: [u8; 16],
 }
@@ -29,7 +30,7 @@ impl Key {
     }
 
     pub fn bytes(&self) -> Vec<u8> {
-        bytes_key(b'i', self.store.0, &self.digest)
+        bytes_key(row::DEDUPLICATION_OR_IMAGE, self.store.0, &self.digest)
     }
 }
 

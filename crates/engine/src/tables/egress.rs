@@ -13,16 +13,14 @@ use crate::codec::egress::{
 };
 use crate::fault::DecodeError;
 use crate::tables::number_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 /// A field of the registry, added by format 3.
 const MOVES: u8 = 1;
 
-pub(crate) const REGISTRY_KEY: &[u8] = b"r";
-pub(crate) const PROJECTS: &[u8] = b"m";
-
 pub(crate) fn project_key(project: u64) -> Vec<u8> {
-    number_key(PROJECTS[0], project)
+    number_key(row::PROJECT_EGRESS, project)
 }
 
 /// Missing until the group's first egress command.

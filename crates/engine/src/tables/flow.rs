@@ -11,14 +11,15 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
 use crate::paging::list;
+use crate::tables::prefixes::index;
 use crate::tables::{number_at, number_key};
 
 /// Priorities of one queue whose deleted entries a scan can skip.
-pub(crate) const CURSORS_MAX: usize = 8;
+pub const CURSORS_MAX: usize = 8;
 
 /// A sorted index of a store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Sorted {
+pub enum Sorted {
     /// Ready messages by priority. Those with the default priority are in `R` instead.
     Priority = 1,
     /// Delayed messages by due time, except those that were delayed at cluster version 1.
@@ -39,7 +40,7 @@ impl Sorted {
 
 /// An entry of a sorted index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// A priority, a time or a burial number.
     pub order: u64,
     pub position: Position,
@@ -60,7 +61,7 @@ impl Entry {
     }
 
     pub fn key(self, store: StoreId, index: Sorted) -> Vec<u8> {
-        let mut key = number_key(b'l', store.0);
+        let mut key = number_key(index::MESSAGE_ORDER, store.0);
         key.reserve_exact(17);
         key.push(index as u8);
         key.extend_from_slice(&self.order.to_be_bytes());
@@ -84,13 +85,13 @@ impl Entry {
 
 /// The size and the first entry of a sorted index. Invariant: `first.is_some() == (count > 0)`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Front {
+pub struct Front {
     pub count: u64,
     pub first: Option<Entry>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Flow {
+pub struct Flow {
     pub prioritized: Front,
     pub delayed: Front,
     pub buried: Front,
@@ -111,7 +112,7 @@ pub(crate) struct Flow {
 
 /// The state of `queue/rotation.rs`. Empty before cluster version 3.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Rotation {
+pub struct Rotation {
     pub turns: Front,
     pub ages: Front,
     /// The number of the last turn; the first is 1.
@@ -270,46 +271,4 @@ fn put_front(writer: &mut Writer, front: Front) {
 fn take_front(reader: &mut Reader<'_>) -> Result<Front, DecodeError> {
     let count = reader.var()?;
     Ok(Front { count, first: if count > 0 { Some(Entry::take(reader)?) } else { None } })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn entry(order: u64, position: u64) -> Entry {
-        Entry { order, position: Position(position) }
-    }
-
-    #[test]
-    fn a_flow_reads_back_and_an_unused_one_takes_no_bytes() {
-        let used = Flow {
-            prioritized: Front { count: 3, first: Some(entry(1 << 31, 9)) },
-            delayed: Front::default(),
-            buried: Front { count: 1, first: Some(entry(4, 2)) },
-            urgent: 2,
-            cursors: vec![entry(0, 5), entry(7, 8)],
-            burials: 4,
-            pauses: 1,
-            deduplicated: 6,
-            rotation: Rotation::default(),
-        };
-        for flow in [Flow::default(), used] {
-            let mut writer = Writer::default();
-            flow.put_field(&mut writer, 7);
-            let bytes = writer.finish();
-            assert_eq!(bytes.is_empty(), flow == Flow::default());
-            assert_eq!(Flow::take_field(&mut Reader::new("flow", &bytes), 7), Ok(flow));
-        }
-    }
-
-    #[test]
-    fn the_stalest_cursor_makes_room_for_a_new_one() {
-        let mut flow = Flow::default();
-        for priority in 1..=CURSORS_MAX as u64 {
-            flow.advance_cursor(entry(priority, 100 - priority));
-        }
-        flow.advance_cursor(entry(0, 1));
-        let priorities: Vec<u64> = flow.cursors.iter().map(|cursor| cursor.order).collect();
-        assert_eq!(priorities, (0..CURSORS_MAX as u64).collect::<Vec<_>>());
-    }
 }

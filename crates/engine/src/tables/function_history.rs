@@ -14,6 +14,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
 use crate::paging::{Page, each};
 use crate::tables::history::Cursor;
+use crate::tables::prefixes::{index, row};
 use crate::tables::stats::{Embedded, put_all};
 use crate::tables::task::TaskRow;
 use crate::tables::{bytes_key, number_at, number_key};
@@ -25,7 +26,7 @@ const JOBS: u8 = 1;
 pub(crate) const READ_MAX: usize = 2_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// Finished jobs whose last try has completed or was cancelled.
     Successes,
     /// Finished jobs whose last try has failed: the unresolved failures.
@@ -38,13 +39,13 @@ pub(crate) enum Kind {
 
 /// The lists that an eviction chooses from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Class {
+pub enum Class {
     Successes,
     Failures,
 }
 
 /// The orders of functions by size.
-pub(crate) const SIZES: [(Class, Measure); 4] = [
+pub const SIZES: [(Class, Measure); 4] = [
     (Class::Successes, Measure::Tasks),
     (Class::Successes, Measure::Bytes),
     (Class::Failures, Measure::Tasks),
@@ -53,7 +54,7 @@ pub(crate) const SIZES: [(Class, Measure); 4] = [
 
 /// What a history quota counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Measure {
+pub enum Measure {
     Tasks,
     Bytes,
 }
@@ -97,7 +98,7 @@ pub(crate) struct Period {
 
 /// The sum of a project's rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Totals {
+pub struct Totals {
     pub tasks: u64,
     pub bytes: u64,
     /// The id of the task that ended last.
@@ -132,7 +133,7 @@ impl Class {
 }
 
 pub(crate) fn key(project: u64, code: CodeId) -> Vec<u8> {
-    bytes_key(b'[', project, &code.0.to_be_bytes())
+    bytes_key(row::FUNCTION_HISTORY, project, &code.0.to_be_bytes())
 }
 
 /// Begins the index keys of a list.
@@ -148,7 +149,7 @@ pub(crate) fn entry(project: u64, code: CodeId, kind: Kind, at: Cursor) -> Vec<u
 
 /// Begins the index keys of the finished retries of a first try.
 pub(crate) fn retries(first: TaskId) -> Vec<u8> {
-    number_key(b'}', first.0)
+    number_key(index::FINISHED_RETRY, first.0)
 }
 
 /// `None` for a first try.
@@ -157,21 +158,16 @@ pub(crate) fn retry_key(id: TaskId, row: &TaskRow) -> Option<Vec<u8>> {
 }
 
 pub(crate) fn sizes(project: u64, (class, measure): (Class, Measure)) -> Vec<u8> {
-    bytes_key(b']', project, &[2 * class as u8 + measure as u8])
+    bytes_key(index::FUNCTION_BY_SIZE, project, &[2 * class as u8 + measure as u8])
 }
 
 /// Each doubling has four classes, so that a size rarely changes its key.
-pub(crate) fn size_class(size: u64) -> u8 {
+pub fn size_class(size: u64) -> u8 {
     let shift = size.max(4).ilog2() - 2;
     (4 * u64::from(shift) + (size >> shift)) as u8
 }
 
-pub(crate) fn size_key(
-    project: u64,
-    code: CodeId,
-    of: (Class, Measure),
-    size_class: u8,
-) -> Vec<u8> {
+pub fn size_key(project: u64, code: CodeId, of: (Class, Measure), size_class: u8) -> Vec<u8> {
     [&sizes(project, of)[..], &[!size_class], &code.0.to_be_bytes()].concat()
 }
 
@@ -181,7 +177,7 @@ pub(crate) fn all(view: &dyn KvRead, project: u64) -> Result<Vec<(CodeId, Functi
     each(
         view,
         Table::Row,
-        &number_key(b'[', project),
+        &number_key(row::FUNCTION_HISTORY, project),
         &Page::first(READ_MAX),
         &mut |key, value| {
             rows.push((number_at(key, 9), FunctionRow::decode(value)));
@@ -316,18 +312,5 @@ impl Embedded for Totals {
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Totals { tasks: reader.var()?, bytes: reader.var()?, newest: reader.var()? })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_larger_size_comes_first_unless_it_is_within_a_quarter() {
-        let key = |size| size_key(1, CodeId(1), SIZES[1], size_class(size));
-        for size in (0..5_000).chain([1 << 40, u64::MAX / 2]) {
-            assert!(key(size + 1) <= key(size) && key(size + size / 4 + 1) < key(size), "{size}");
-        }
     }
 }

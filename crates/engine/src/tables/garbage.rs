@@ -8,6 +8,7 @@ use bessemer_model::{Position, StoreId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 /// Tag of a field that format 2 added.
@@ -35,16 +36,16 @@ pub(crate) struct ProjectGarbage {
 }
 
 pub(crate) fn store_key(store: StoreId) -> Vec<u8> {
-    number_key(b'G', store.0)
+    number_key(row::DELETED_STORE, store.0)
 }
 
 /// Up to where the list of an ended project's tasks was swept.
 pub(crate) fn tasks_key(project: u64) -> Vec<u8> {
-    number_key(b'x', project)
+    number_key(row::DELETED_PROJECT_CURSOR, project)
 }
 
 pub(crate) fn project_key(number: u64) -> Vec<u8> {
-    number_key(b'X', number)
+    number_key(row::DELETED_PROJECT, number)
 }
 
 impl StoreGarbage {

@@ -9,6 +9,7 @@ use bessemer_model::{Millis, Quota, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::prefixes::index;
 use crate::tables::stats::Embedded;
 use crate::tables::{number_at, number_key};
 
@@ -16,21 +17,21 @@ use crate::tables::{number_at, number_key};
 pub(crate) const WITHOUT_TIMER: &[u8] = &[1];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum List {
+pub enum List {
     Recent,
     Protected,
 }
 
 /// A position in a list.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Cursor {
+pub struct Cursor {
     pub ended_at: Millis,
     pub task: TaskId,
 }
 
 /// The part of `WorkUsage` that cluster version 3 added for the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Retention {
+pub struct Retention {
     /// Copies of the project's quotas: a task knows only its project's number, not its id.
     pub tasks_max: u64,
     pub bytes_max: u64,
@@ -47,8 +48,8 @@ pub(crate) struct Retention {
 impl List {
     pub fn prefix(self, project: u64) -> Vec<u8> {
         match self {
-            List::Recent => number_key(b'F', project),
-            List::Protected => number_key(b'G', project),
+            List::Recent => number_key(index::ENDED_TASK, project),
+            List::Protected => number_key(index::PROTECTED_TASK, project),
         }
     }
 

@@ -11,6 +11,7 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::function_history::{Kind, Measure};
+use crate::tables::prefixes::row;
 use crate::tables::stats::{Embedded, put_all, take_all};
 use crate::tables::task::TaskRow;
 use crate::tables::{read, short_key};
@@ -33,14 +34,14 @@ pub(crate) struct JobRow {
 
 /// An amount of finished tasks, in both measures of the history quotas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Size {
+pub struct Size {
     pub tasks: u64,
     pub bytes: u64,
 }
 
 /// The part of `WorkUsage` that format 6 added.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct JobTotals {
+pub struct JobTotals {
     /// The sum of the lists of `Kind::Failures`, of the functions with `FunctionRow::has_jobs`.
     pub failures: Size,
     /// The sum of `JobRow::held`. It does not count towards the history quotas.
@@ -51,7 +52,7 @@ pub(crate) struct JobTotals {
 }
 
 pub(crate) fn key(job: TaskId) -> [u8; 9] {
-    short_key(b'}', job.0)
+    short_key(row::JOB, job.0)
 }
 
 /// The job that a task names.

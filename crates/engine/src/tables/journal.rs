@@ -13,14 +13,13 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::step::{put_step, take_step};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::prefixes::row;
 use crate::tables::{end_of, number_at, read};
 
 const VERSION: u8 = 1;
-pub(crate) const JOURNALS: &[u8] = b"*j";
-const NAMES: &[u8] = b"*n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct JournalRow {
+pub struct JournalRow {
     pub run: TaskId,
     pub project: u64,
     /// Of its steps' keys. A replaced task can get a new journal before the old steps are gone.
@@ -35,18 +34,18 @@ pub(crate) struct JournalRow {
 
 /// A task group's link to the wait for it. It may outlive the journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Waiter {
+pub struct Waiter {
     pub run: TaskId,
     pub number: u64,
     pub index: u32,
 }
 
 pub(crate) fn key(run: TaskId) -> Vec<u8> {
-    [JOURNALS, &run.0.to_be_bytes()].concat()
+    [row::JOURNAL.bytes(), &run.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn name_key(number: u64, name: &str) -> Vec<u8> {
-    [NAMES, &number.to_be_bytes(), name.as_bytes()].concat()
+    [row::STEP_NAME.bytes(), &number.to_be_bytes(), name.as_bytes()].concat()
 }
 
 pub(crate) fn step_key(number: u64, index: u32) -> Vec<u8> {
@@ -58,7 +57,7 @@ pub(crate) fn find(view: &dyn KvRead, run: TaskId) -> Result<Option<JournalRow>,
 }
 
 /// The journal of a task that has one.
-pub(crate) fn stored(view: &dyn KvRead, run: TaskId) -> Result<JournalRow, Fault> {
+pub fn stored(view: &dyn KvRead, run: TaskId) -> Result<JournalRow, Fault> {
     find(view, run)?.ok_or_else(|| Fault::corrupt("a journal is missing", key(run)))
 }
 

@@ -5,18 +5,19 @@ use bessemer_model::{BootCount, NodeId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct LaneRow {
+pub struct LaneRow {
     pub boot: BootCount,
     /// Number of the last part applied in that boot.
     pub last: u64,
 }
 
 pub(crate) fn key(node: NodeId) -> Vec<u8> {
-    number_key(b'L', node.0)
+    number_key(row::PROPOSAL_STREAM, node.0)
 }
 
 impl LaneRow {

@@ -14,6 +14,7 @@ use crate::codec::code_limits::{put_count, put_limits, take_limits};
 use crate::codec::shared_limit::{put_key_settings, take_key_settings};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::bucket::Bucket;
+use crate::tables::prefixes::row;
 use crate::tables::stats::Embedded;
 use crate::tables::task_key::KeyRow;
 use crate::tables::{bytes_key, number_at, number_key, read};
@@ -24,7 +25,7 @@ const CLAIM: u8 = 1;
 
 /// A pause that a task has asked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Backoff(Option<Millis>);
+pub struct Backoff(Option<Millis>);
 
 impl Backoff {
     /// What is left of it. A rewound clock ends it, instead of making it longer than allowed.
@@ -95,23 +96,23 @@ pub(crate) struct SharedKeyRow {
 }
 
 pub(crate) fn names(project: u64) -> Vec<u8> {
-    number_key(b'<', project)
+    number_key(row::LIMIT_NAME, project)
 }
 
 pub(crate) fn name_key(project: u64, name: &str) -> Vec<u8> {
-    bytes_key(b'<', project, name.as_bytes())
+    bytes_key(row::LIMIT_NAME, project, name.as_bytes())
 }
 
 pub(crate) fn key(limit: u64) -> Vec<u8> {
-    number_key(b'(', limit)
+    number_key(row::LIMIT, limit)
 }
 
 pub(crate) fn shared_key(limit: u64, key: &str) -> Vec<u8> {
-    bytes_key(b')', limit, key.as_bytes())
+    bytes_key(row::SHARED_KEY, limit, key.as_bytes())
 }
 
 pub(crate) fn settings_of_project(project: u64) -> Vec<u8> {
-    number_key(b'{', project)
+    number_key(row::KEY_SETTINGS, project)
 }
 
 /// With an empty key, the prefix of all settings of the scope.

@@ -22,13 +22,11 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_priority, take_priority};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::code::CodeRow;
+use crate::tables::prefixes::{index, row};
 use crate::tables::read;
 use crate::tables::task::TaskRow;
 
 const VERSION: u8 = 1;
-pub(crate) const LISTS: &[u8] = b"!";
-pub(crate) const LINES: &[u8] = b"!c";
-pub(crate) const UPGRADE: &[u8] = b"!u";
 
 /// The workers of the project with this number, or the cluster's runners.
 pub(crate) type Fleet = Option<u64>;
@@ -37,14 +35,14 @@ pub(crate) type Fleet = Option<u64>;
 pub(crate) type Kind = [u8; 16];
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Line {
+pub struct Line {
     pub priority: Priority,
     pub pool: PoolName,
     pub is_keyed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Head {
+pub struct Head {
     /// The turn of the task's key, or else `since`.
     pub order: u64,
     pub task: TaskId,
@@ -114,21 +112,21 @@ pub(crate) fn pool_prefix(fleet: Fleet, pool: &PoolName) -> Vec<u8> {
 
 fn start_key(fleet: Fleet) -> Writer {
     let mut writer = Writer::with_capacity(48);
-    writer.raw(LISTS);
+    writer.raw(index::LINE_LIST.bytes());
     writer.option_var(fleet);
     writer
 }
 
 pub(crate) fn page_key(list_key: &[u8], bound: &Head) -> Vec<u8> {
     let mut writer = Writer::with_capacity(list_key.len() + 34);
-    writer.raw(b"!p");
+    writer.raw(row::LINE_PAGE.bytes());
     writer.raw(list_key);
     Head::put(&mut writer, bound);
     writer.finish()
 }
 
 pub(crate) fn lines_key(code: CodeId) -> Vec<u8> {
-    [LINES, &code.0.to_be_bytes()].concat()
+    [row::LINES.bytes(), &code.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn find_lines(rows: &dyn KvRead, code: CodeId) -> Result<Option<LinesRow>, Fault> {
@@ -209,7 +207,7 @@ impl List {
 
     pub fn from_key(key: &[u8]) -> Result<List, DecodeError> {
         let mut reader = Reader::new("key of a list of heads", key);
-        reader.raw(LISTS.len())?;
+        reader.raw(index::LINE_LIST.len())?;
         let (fleet, pool) = (reader.option_var()?, PoolName::new(reader.text()?));
         let (refusers, project) = (reader.list(Reader::array)?, reader.var()?);
         let line = Line { pool, priority: take_priority(&mut reader)?, is_keyed: reader.flag()? };

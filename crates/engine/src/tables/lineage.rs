@@ -8,7 +8,7 @@ use crate::fault::DecodeError;
 
 /// What a task created with its token. It may no longer exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Child {
+pub enum Child {
     /// Its first try.
     Task(TaskId),
     Group(TaskGroupId),
@@ -16,7 +16,7 @@ pub(crate) enum Child {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Children {
+pub struct Children {
     /// Distinct, and bounded as `task/children.rs` describes.
     pub listed: Vec<Child>,
     pub omitted: u32,
@@ -24,7 +24,7 @@ pub(crate) struct Children {
 
 /// Where a message came from. Its tasks keep a copy, because they outlive it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Provenance {
+pub struct Provenance {
     /// The task whose token posted it.
     pub started_by: Option<TaskId>,
     /// The latest one.
@@ -32,7 +32,7 @@ pub(crate) struct Provenance {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Redrive {
+pub struct Redrive {
     /// Counts the message's redrives, from 1.
     pub number: u32,
     pub at: Millis,
@@ -44,7 +44,7 @@ pub(crate) struct Redrive {
 
 /// Consecutive entries of `TaskRow::messages` with the same provenance.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ProvenanceRun {
+pub struct ProvenanceRun {
     pub count: u32,
     pub provenance: Provenance,
 }

@@ -14,7 +14,7 @@ use crate::fault::DecodeError;
 
 /// Which rows there are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct LogSpan {
+pub struct LogSpan {
     /// No byte before this one is kept.
     pub first: u64,
     /// The byte after the last that is known.

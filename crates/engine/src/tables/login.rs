@@ -5,18 +5,17 @@ use bessemer_model::work::SealedLogin;
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_login, take_login};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
 
-pub(crate) const ALL: &[u8] = b"g";
-
 pub(crate) fn key(project: u64, registry: &str) -> Vec<u8> {
-    bytes_key(b'g', project, registry.as_bytes())
+    bytes_key(row::REGISTRY_LOGIN, project, registry.as_bytes())
 }
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(b'g', project)
+    number_key(row::REGISTRY_LOGIN, project)
 }
 
 pub(crate) fn encode(login: &SealedLogin) -> Vec<u8> {

@@ -21,6 +21,7 @@ use crate::codec::security::{put_list_field, take_list_field};
 use crate::fault::DecodeError;
 use crate::tables::lineage::{Provenance, Redrive};
 use crate::tables::number_key;
+use crate::tables::prefixes::{Prefix, index, row};
 
 const VERSION: u8 = 1;
 /// Tags of the fields that format 2 added.
@@ -55,7 +56,7 @@ const REDRIVE: u8 = 106;
 const FAILING_SINCE: u8 = 107;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct MessageRow {
+pub struct MessageRow {
     pub id: MessageId,
     /// All that counts towards the quota: its body, its extras, and `Details::original_bytes`.
     pub body_bytes: u64,
@@ -73,7 +74,7 @@ pub(crate) struct MessageRow {
 
 /// The fields that format 2 added. Each is optional and has a tag, so that others can follow.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Details {
+pub struct Details {
     pub posted_at: Option<Millis>,
     pub first_delivered_at: Option<Millis>,
     /// It has a row under `extras_key`.
@@ -116,7 +117,7 @@ pub(crate) struct Details {
 
 /// Locates the index entries of a rotated message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Turn {
+pub struct Turn {
     pub number: u64,
     /// `Details::waits_since` when it was rotated.
     pub waits_since: Millis,
@@ -130,7 +131,7 @@ impl Details {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MessageState {
+pub enum MessageState {
     /// Can be reserved.
     Ready,
     /// Waits behind an older message of its ordering key.
@@ -151,15 +152,15 @@ pub(crate) enum MessageState {
 }
 
 pub(crate) fn key(store: StoreId, position: Position) -> Vec<u8> {
-    place_key(b'M', store, position.0)
+    place_key(row::MESSAGE, store, position.0)
 }
 
 pub(crate) fn moved_key(store: StoreId, id: MessageId) -> Vec<u8> {
-    place_key(b'I', store, id.0)
+    place_key(row::MOVED_MESSAGE, store, id.0)
 }
 
 pub(crate) fn ready_key(store: StoreId, position: Position) -> Vec<u8> {
-    place_key(b'R', store, position.0)
+    place_key(index::READY_MESSAGE, store, position.0)
 }
 
 pub(crate) fn body_key(id: MessageId) -> Vec<u8> {
@@ -175,19 +176,15 @@ pub(crate) fn original_key(id: MessageId) -> Vec<u8> {
 }
 
 pub(crate) fn head_key(store: StoreId, ordering_key: &OrderingKey) -> Vec<u8> {
-    let mut key = number_key(b'H', store.0);
+    let mut key = number_key(row::ORDERING_HEAD, store.0);
     key.extend_from_slice(ordering_key.as_str().as_bytes());
     key
 }
 
 /// The length goes before the ordering key, so that no key is the beginning of another.
-pub(crate) fn parked_key(
-    store: StoreId,
-    ordering_key: &OrderingKey,
-    position: Position,
-) -> Vec<u8> {
+pub fn parked_key(store: StoreId, ordering_key: &OrderingKey, position: Position) -> Vec<u8> {
     let text = ordering_key.as_str().as_bytes();
-    let mut key = number_key(b'K', store.0);
+    let mut key = number_key(index::ORDERING_WAITER, store.0);
     key.push(u8::try_from(text.len()).expect("an ordering key was checked to be short"));
     key.extend_from_slice(text);
     key.extend_from_slice(&position.0.to_be_bytes());
@@ -200,11 +197,11 @@ pub(crate) fn parked_position_at(key: &[u8]) -> usize {
 }
 
 /// The key before which every `tag` key of `store` ends.
-pub(crate) fn store_end(tag: u8, store: StoreId) -> Vec<u8> {
+pub(crate) fn store_end(tag: Prefix, store: StoreId) -> Vec<u8> {
     number_key(tag, store.0 + 1)
 }
 
-fn place_key(tag: u8, store: StoreId, number: u64) -> Vec<u8> {
+fn place_key(tag: Prefix, store: StoreId, number: u64) -> Vec<u8> {
     let mut key = number_key(tag, store.0);
     key.extend_from_slice(&number.to_be_bytes());
     key
@@ -381,65 +378,4 @@ fn take_state(reader: &mut Reader<'_>) -> Result<MessageState, DecodeError> {
         },
         other => return Err(reader.unknown(other)),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rows_in_every_state_read_back() {
-        let states = [
-            MessageState::Ready,
-            MessageState::Parked,
-            MessageState::Pushing { open: 2 },
-            MessageState::Failed,
-            MessageState::Buried { number: 3 },
-            MessageState::Delayed { until: Millis(1 << 40) },
-            MessageState::Reserved { until: Some(Millis(9)), generation: 1 << 47, touch: u16::MAX },
-            MessageState::Reserved { until: None, generation: 1, touch: 0 },
-        ];
-        for state in states {
-            for (ordering_key, moved_from) in
-                [(None, Some(Position(3))), (Some(OrderingKey::new("k")), None)]
-            {
-                let row = MessageRow {
-                    id: MessageId::new(bessemer_model::GroupId(0), 77),
-                    body_bytes: 1 << 20,
-                    state,
-                    reserved_count: u32::MAX,
-                    expires_at: Millis(1000),
-                    run: Position(70),
-                    ordering_key,
-                    moved_from,
-                    details: Details {
-                        posted_at: Some(Millis(5)),
-                        priority: Priority(0),
-                        time_to_run: Some(Millis(7)),
-                        delay: Millis(8),
-                        counts: MessageCounts {
-                            timeouts: 1,
-                            releases: 2,
-                            buries: 3,
-                            kicks: u32::MAX,
-                        },
-                        never_expires: true,
-                        last_generation: Some(4),
-                        received_at: Some(Millis(6)),
-                        attempt: Some("a".into()),
-                        turn: Some(Turn { number: 2, waits_since: Millis(5) }),
-                        ..Details::default()
-                    },
-                };
-                assert_eq!(MessageRow::decode(&row.encode()), Ok(row));
-            }
-        }
-    }
-
-    #[test]
-    fn parked_keys_of_two_ordering_keys_never_mix() {
-        let (short, long) = (OrderingKey::new("a"), OrderingKey::new("aa"));
-        let end = parked_key(StoreId(1), &short, Position(u64::MAX));
-        assert!(parked_key(StoreId(1), &long, Position(0)) > end);
-    }
 }

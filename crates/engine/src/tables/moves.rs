@@ -9,11 +9,10 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::queue_command::{put_move_task, take_move_task};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::prefixes::{index, row};
 use crate::tables::{bytes_key, read};
 
 const VERSION: u8 = 1;
-/// Begins every key of the index of running tasks.
-pub(crate) const RUNNING: u8 = b'm';
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MovesRow {
@@ -25,11 +24,11 @@ pub(crate) struct MovesRow {
 }
 
 pub(crate) fn key(number: u64, queue: &QueueName) -> Vec<u8> {
-    bytes_key(b'j', number, queue.as_str().as_bytes())
+    bytes_key(row::MOVE_TASKS, number, queue.as_str().as_bytes())
 }
 
 pub(crate) fn running_key(number: u64, queue: &QueueName) -> Vec<u8> {
-    bytes_key(RUNNING, number, queue.as_str().as_bytes())
+    bytes_key(index::RUNNING_MOVE, number, queue.as_str().as_bytes())
 }
 
 /// Without tasks if there is no row.

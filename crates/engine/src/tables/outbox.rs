@@ -8,18 +8,17 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::outbox::{put_status, take_status};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 /// Added by format 6: one bit for each status, the first in the lowest.
 const CONTINUOUS: u8 = 1;
 
-pub(crate) const ALL: &[u8] = b";";
-
 /// A status with the time of its report.
 pub type Reported = (OutboxStatus, Millis);
 
 pub(crate) fn key(project: u64) -> Vec<u8> {
-    number_key(ALL[0], project)
+    number_key(row::OUTBOX, project)
 }
 
 pub(crate) fn encode(statuses: &[Reported]) -> Vec<u8> {

@@ -8,12 +8,13 @@ use bessemer_model::{Millis, PackageId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::{index, row};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PackageRow {
+pub struct PackageRow {
     /// Number of its project.
     pub project: u64,
     /// BLAKE3 hash of the whole, as announced.
@@ -27,7 +28,7 @@ pub(crate) struct PackageRow {
 }
 
 pub(crate) fn key(package: PackageId) -> Vec<u8> {
-    number_key(b'B', package.0)
+    number_key(row::PACKAGE, package.0)
 }
 
 pub(crate) fn part_key(package: PackageId, part: u32) -> Vec<u8> {
@@ -35,7 +36,7 @@ pub(crate) fn part_key(package: PackageId, part: u32) -> Vec<u8> {
 }
 
 pub(crate) fn digest_prefix(project: u64, digest: &[u8; 32]) -> Vec<u8> {
-    bytes_key(b'H', project, digest)
+    bytes_key(index::PACKAGE_DIGEST, project, digest)
 }
 
 pub(crate) fn digest_key(package: PackageId, row: &PackageRow) -> Vec<u8> {

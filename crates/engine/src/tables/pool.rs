@@ -8,14 +8,14 @@ use bessemer_model::{Millis, PoolName, ProjectId};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_limits, take_limits};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 /// Precedes the limits, which have no tag and begin with 0 or 1.
 const PROJECT_ONLY: u8 = 2;
-pub(crate) const ALL: &[u8] = b"p";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct PoolRow {
+pub struct PoolRow {
     /// By number of the project: whose it is, and how many slots. Never none.
     pub reserved: BTreeMap<u64, (ProjectId, u32)>,
     pub start_within: Option<Millis>,
@@ -28,7 +28,7 @@ pub(crate) struct PoolRow {
 }
 
 pub(crate) fn key(pool: &PoolName) -> Vec<u8> {
-    [ALL, pool.as_str().as_bytes()].concat()
+    [row::POOL.bytes(), pool.as_str().as_bytes()].concat()
 }
 
 impl PoolRow {

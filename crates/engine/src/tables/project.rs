@@ -15,6 +15,7 @@ use crate::codec::request::{put_token, take_token};
 use crate::codec::security::{TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
+use crate::tables::prefixes::row;
 use crate::tables::stats::{Embedded, MessageCounters};
 
 const VERSION: u8 = 1;
@@ -26,11 +27,9 @@ const OUTBOX_KEYS: u8 = 140;
 /// Tag of an access key's encrypted secret, after `TOKEN_ALLOW`.
 const CIPHERTEXT: u8 = 2;
 
-pub(crate) const ALL_TOKENS: &[u8] = b"Z";
-
 /// A project. Invariant: `usage` is what its live rows add up to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ProjectRow {
+pub struct ProjectRow {
     pub number: u64,
     pub name: Arc<str>,
     pub quota: Quota,
@@ -46,22 +45,22 @@ pub(crate) struct TokenOwner {
 }
 
 pub(crate) fn key(id: &ProjectId) -> Vec<u8> {
-    [b"P", id.as_str().as_bytes()].concat()
+    [row::PROJECT.bytes(), id.as_str().as_bytes()].concat()
 }
 
 pub(crate) fn token_key(number: u64, token: &TokenId) -> Vec<u8> {
     if token.is_access_key() {
         return [access_keys_prefix(number).as_slice(), token.as_str().as_bytes()].concat();
     }
-    bytes_key(b'Z', number, token.as_str().as_bytes())
+    bytes_key(row::PROJECT_TOKEN, number, token.as_str().as_bytes())
 }
 
 pub(crate) fn access_keys_prefix(number: u64) -> Vec<u8> {
-    bytes_key(b'Z', number, b"~")
+    bytes_key(row::PROJECT_TOKEN, number, b"~")
 }
 
 pub(crate) fn owner_key(token: &TokenId) -> Vec<u8> {
-    let mut key = vec![b'z'];
+    let mut key = row::TOKEN_PROJECT.to_vec();
     key.extend_from_slice(token.as_str().as_bytes());
     key
 }

@@ -12,6 +12,7 @@ use bessemer_model::{MessageId, Millis, Position, QueueName, StoreId, Subscriber
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::{index, row};
 use crate::tables::stats::{Embedded, OldParked};
 use crate::tables::{bytes_key, number_key};
 
@@ -32,32 +33,33 @@ const DELIVERED_AT: u8 = 95;
 /// Tag of a delivery's optional field, added by format 5.
 const IS_MINIMAL: u8 = 1;
 
-/// Starts the keys of the list of push queues.
-pub(crate) const LISTED: &[u8] = b"j";
-
 pub(crate) fn listed_key(project: u64, queue: &QueueName) -> Vec<u8> {
-    bytes_key(LISTED[0], project, queue.as_str().as_bytes())
+    bytes_key(index::PUSH_QUEUE, project, queue.as_str().as_bytes())
 }
 
 pub(crate) fn delivery_key(store: StoreId, position: Position, lane: SubscriberId) -> Vec<u8> {
-    bytes_key(b'd', store.0, [position.0.to_be_bytes(), lane.0.to_be_bytes()].as_flattened())
+    bytes_key(
+        row::PUSH_DELIVERY,
+        store.0,
+        [position.0.to_be_bytes(), lane.0.to_be_bytes()].as_flattened(),
+    )
 }
 
 pub(crate) fn channel_prefix(store: StoreId) -> Vec<u8> {
-    number_key(b'h', store.0)
+    number_key(row::PUSH_CHANNEL, store.0)
 }
 
 pub(crate) fn channel_key(store: StoreId, subscriber: SubscriberId) -> Vec<u8> {
-    bytes_key(b'h', store.0, &subscriber.0.to_be_bytes())
+    bytes_key(row::PUSH_CHANNEL, store.0, &subscriber.0.to_be_bytes())
 }
 
 pub(crate) fn finished_prefix(store: StoreId) -> Vec<u8> {
-    number_key(b'y', store.0)
+    number_key(row::PUSH_STATUS, store.0)
 }
 
 /// The slot of the status with this `Finished::number`.
 pub(crate) fn finished_key(store: StoreId, number: u64) -> Vec<u8> {
-    bytes_key(b'y', store.0, &(number % PUSH_STATUSES_KEPT).to_be_bytes())
+    bytes_key(row::PUSH_STATUS, store.0, &(number % PUSH_STATUSES_KEPT).to_be_bytes())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -9,20 +9,21 @@ use bessemer_model::{Millis, StoreId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::{index, row};
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
 
 pub(crate) fn range_key(store: StoreId) -> Vec<u8> {
-    number_key(b'q', store.0)
+    number_key(row::PUSH_STATUS_RANGE, store.0)
 }
 
 pub(crate) fn usage_key(project: u64) -> Vec<u8> {
-    number_key(b'Y', project)
+    number_key(row::PUSH_STATUS_USAGE, project)
 }
 
 pub(crate) fn listed_key(project: u64, store: StoreId) -> Vec<u8> {
-    bytes_key(b'y', project, &store.0.to_be_bytes())
+    bytes_key(index::PUSH_STATUS_STORE, project, &store.0.to_be_bytes())
 }
 
 /// A store has the statuses numbered `first..next`.

@@ -17,6 +17,7 @@ use crate::codec::options::{put_queue_options, take_queue_options};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
 use crate::fault::DecodeError;
 use crate::tables::flow::{Flow, Rotation};
+use crate::tables::prefixes::{index, row};
 use crate::tables::stats::{Embedded, OldParked, QueueCounters, QueueRings};
 use crate::tables::{bytes_key, number_key};
 
@@ -37,7 +38,7 @@ const HAS_DEDUPLICATION_IDS: u8 = 20;
 const KEPT: u8 = 21;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct QueueRow {
+pub struct QueueRow {
     pub store: StoreId,
     pub settings: QueueSettings,
     /// Messages that ever came into the queue, by post or as dead letters. Never falls.
@@ -65,7 +66,7 @@ pub(crate) struct QueueRow {
 
 /// All 0 for a pull queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct PushCounts {
+pub struct PushCounts {
     /// Dispatches that fanned out or leased something.
     pub turn: u64,
     /// Messages in the state `Failed`. They are part of `size`, which users see without them.
@@ -78,7 +79,7 @@ pub(crate) struct PushCounts {
 
 /// Names the run of messages a new one joins if it expires with them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ExpiryTail {
+pub struct ExpiryTail {
     pub due: Millis,
     /// First position of the run, which names its row.
     pub first: Position,
@@ -93,20 +94,20 @@ pub(crate) struct StoreOwner {
 }
 
 pub(crate) fn key(number: u64, queue: &QueueName) -> Vec<u8> {
-    bytes_key(b'Q', number, queue.as_str().as_bytes())
+    bytes_key(row::QUEUE, number, queue.as_str().as_bytes())
 }
 
 /// Begins every key of the project's queues; the name follows.
 pub(crate) fn prefix(number: u64) -> Vec<u8> {
-    number_key(b'Q', number)
+    number_key(row::QUEUE, number)
 }
 
 pub(crate) fn worker_key(number: u64, queue: &QueueName) -> Vec<u8> {
-    bytes_key(b'q', number, queue.as_str().as_bytes())
+    bytes_key(index::TRIGGER_QUEUE, number, queue.as_str().as_bytes())
 }
 
 pub(crate) fn store_key(store: StoreId) -> Vec<u8> {
-    number_key(b'S', store.0)
+    number_key(row::STORE, store.0)
 }
 
 impl QueueRow {

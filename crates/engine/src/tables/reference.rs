@@ -8,6 +8,7 @@ use bessemer_model::{Millis, TaskId};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::timer::Timer;
 use crate::tables::{bytes_key, number_key};
 
@@ -80,15 +81,15 @@ pub struct ReferenceUsage {
 
 /// Starts a project's keys in `Table::Row` and in `Table::Index`.
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(b'%', project)
+    number_key(row::REFERENCE, project)
 }
 
 pub(crate) fn key(project: u64, name: &str) -> Vec<u8> {
-    bytes_key(b'%', project, name.as_bytes())
+    bytes_key(row::REFERENCE, project, name.as_bytes())
 }
 
 pub(crate) fn usage_key(project: u64) -> Vec<u8> {
-    number_key(b'#', project)
+    number_key(row::REFERENCE_USAGE, project)
 }
 
 pub(crate) fn value_key(number: u64) -> Vec<u8> {

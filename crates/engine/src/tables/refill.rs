@@ -7,7 +7,6 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 
 const VERSION: u8 = 1;
-pub(crate) const KEY: &[u8] = b"!";
 
 /// How long a runner keeps an idle instance by default.
 const RECENT_AGE: Millis = Millis::from_secs(300);
@@ -39,7 +38,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<NodeId>, DecodeError> {
 
 /// The runners that recently got tasks of a code package, and so may have a warm instance.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Recent(Vec<Use>);
+pub struct Recent(Vec<Use>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Use {

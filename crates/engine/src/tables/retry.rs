@@ -10,6 +10,7 @@ use bessemer_model::{Millis, Outcome, ProjectId, Usage};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::outcome::{put_outcome, take_outcome};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
@@ -34,18 +35,18 @@ pub(crate) struct RetryRow {
 }
 
 pub(crate) fn key(number: u64, key: &str) -> Vec<u8> {
-    bytes_key(b'D', number, key.as_bytes())
+    bytes_key(row::IDEMPOTENCY_KEY, number, key.as_bytes())
 }
 
 /// The key under the group's number. A project's id was checked to be short.
-pub(crate) fn group_key(project: &ProjectId, key: &str) -> Box<str> {
+pub fn group_key(project: &ProjectId, key: &str) -> Box<str> {
     let project = project.as_str();
     assert!(project.len() <= PROJECT_ID_BYTES_MAX, "the length takes two digits");
     format!("{:02}{project}{key}", project.len()).into()
 }
 
 pub(crate) fn prefix(number: u64) -> Vec<u8> {
-    number_key(b'D', number)
+    number_key(row::IDEMPOTENCY_KEY, number)
 }
 
 impl RetryRow {

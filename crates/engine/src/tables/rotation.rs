@@ -11,11 +11,10 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::put_priority;
 use crate::fault::{DecodeError, Fault};
+use crate::tables::prefixes::row;
 use crate::tables::read;
 
 const VERSION: u8 = 1;
-pub(crate) const ROTATIONS: &[u8] = b"!r";
-pub(crate) const KEYS: &[u8] = b"!k";
 
 pub(crate) const FIRST_TURN: u64 = 1 << 63;
 const PLACE_BITS: u32 = 20;
@@ -47,12 +46,12 @@ pub(crate) struct KeyTurns {
 }
 
 pub(crate) fn key(project: u64) -> Vec<u8> {
-    [ROTATIONS, &project.to_be_bytes()].concat()
+    [row::ROTATION.bytes(), &project.to_be_bytes()].concat()
 }
 
 pub(crate) fn turns_key(project: u64, priority: Priority, pool: &PoolName, name: &str) -> Vec<u8> {
     let mut writer = Writer::with_capacity(32 + name.len());
-    writer.raw(KEYS);
+    writer.raw(row::KEY_TURNS.bytes());
     writer.fixed(project);
     put_priority(&mut writer, priority);
     writer.text(pool.as_str());

@@ -6,11 +6,12 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::routing::{put_route, take_route};
 use crate::fault::DecodeError;
 use crate::tables::number_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(b't', project)
+    number_key(row::ROUTE, project)
 }
 
 pub(crate) fn key(project: u64, key: &RouteKey) -> Vec<u8> {

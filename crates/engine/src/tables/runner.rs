@@ -16,6 +16,7 @@ use crate::codec::security::{put_list_field, take_list_field};
 use crate::codec::work_fields::{put_capabilities, take_capabilities};
 use crate::fault::DecodeError;
 use crate::tables::ahead::Lookahead;
+use crate::tables::prefixes::row;
 use crate::tables::task::TaskRow;
 
 const VERSION: u8 = 1;
@@ -37,7 +38,7 @@ const SLOT_RESOURCES: u8 = 242;
 const AHEAD: u8 = 212;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct RunnerRow {
+pub struct RunnerRow {
     /// Grows each time it is lost: what it says of before counts no more.
     pub incarnation: u64,
     /// Lost, and not back yet.
@@ -98,17 +99,17 @@ impl Default for RunnerRow {
 }
 
 pub(crate) fn key(runner: &RunnerId) -> Vec<u8> {
-    let mut key = vec![b'N'];
+    let mut key = row::RUNNER.to_vec();
     key.extend_from_slice(runner.as_str().as_bytes());
     key
 }
 
 pub(crate) fn departed_key(runner: &RunnerId) -> Vec<u8> {
-    [b">", runner.as_str().as_bytes()].concat()
+    [row::DEPARTED_RUNNER.bytes(), runner.as_str().as_bytes()].concat()
 }
 
 pub(crate) fn functions_key(worker: &RunnerId) -> Vec<u8> {
-    [b"^", worker.as_str().as_bytes()].concat()
+    [row::WORKER_FUNCTIONS.bytes(), worker.as_str().as_bytes()].concat()
 }
 
 pub(crate) fn encode_functions(functions: &[FunctionId]) -> Vec<u8> {

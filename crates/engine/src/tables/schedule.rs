@@ -12,6 +12,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::work::{put_schedule, put_slots, take_schedule, take_slots};
 use crate::fault::DecodeError;
 use crate::tables::outcomes::RecentRuns;
+use crate::tables::prefixes::{index, row};
 use crate::tables::stats::{Embedded, MissedRuns};
 use crate::tables::{bytes_key, number_key};
 
@@ -23,7 +24,7 @@ const MISSED: u8 = 2;
 const RECENT: u8 = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ScheduleRow {
+pub struct ScheduleRow {
     /// Number of its project.
     pub project: u64,
     pub asked: NewSchedule,
@@ -57,20 +58,20 @@ pub(crate) struct ScheduleRow {
 }
 
 pub(crate) fn key(schedule: ScheduleId) -> Vec<u8> {
-    number_key(b'U', schedule.0)
+    number_key(row::SCHEDULE, schedule.0)
 }
 
 pub(crate) fn listed_key(project: u64, schedule: ScheduleId) -> Vec<u8> {
-    bytes_key(b'u', project, &schedule.0.to_be_bytes())
+    bytes_key(row::PROJECT_SCHEDULE, project, &schedule.0.to_be_bytes())
 }
 
 /// With an empty name, the prefix of the project's names.
 pub(crate) fn name_key(project: u64, name: &str) -> Vec<u8> {
-    bytes_key(b'F', project, name.as_bytes())
+    bytes_key(row::SCHEDULE_NAME, project, name.as_bytes())
 }
 
 pub(crate) fn unplanned_key(schedule: ScheduleId) -> Vec<u8> {
-    number_key(b'E', schedule.0)
+    number_key(index::UNPLANNED_SCHEDULE, schedule.0)
 }
 
 impl ScheduleRow {

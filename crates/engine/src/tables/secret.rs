@@ -4,12 +4,10 @@ use bessemer_model::{KeyId, Millis};
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, number_key};
 
 const VERSION: u8 = 1;
-
-pub(crate) const ACTIVE_KEY: &[u8] = b"k";
-pub(crate) const ALL: &[u8] = b"s";
 
 /// A secret as it is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,11 +19,11 @@ pub struct SecretRow {
 }
 
 pub(crate) fn key(project: u64, name: &str) -> Vec<u8> {
-    bytes_key(b's', project, name.as_bytes())
+    bytes_key(row::SECRET, project, name.as_bytes())
 }
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(b's', project)
+    number_key(row::SECRET, project)
 }
 
 impl SecretRow {

@@ -6,13 +6,12 @@ use bessemer_model::sign_in::SignInRecord;
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::security::{put_sign_in, take_sign_in};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 
-pub(crate) const ALL: &[u8] = b"@";
-
 pub(crate) fn key(id: &TokenId) -> Vec<u8> {
-    [ALL, id.as_str().as_bytes()].concat()
+    [row::SIGN_IN.bytes(), id.as_str().as_bytes()].concat()
 }
 
 pub(crate) fn encode(record: &SignInRecord) -> Vec<u8> {

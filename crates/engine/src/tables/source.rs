@@ -7,7 +7,7 @@ use crate::fault::DecodeError;
 
 /// A message, and the reservation under which the task has it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Source {
+pub struct Source {
     /// Of the queue, until that is cleared or deleted.
     pub store: StoreId,
     pub message: MessageId,
@@ -36,7 +36,7 @@ pub(crate) fn take(reader: &mut Reader<'_>) -> Result<Option<Source>, DecodeErro
 
 /// The messages of a task that gets an SQS event. Needs cluster version 3.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct BatchRow {
+pub struct BatchRow {
     pub counts: BatchCounts,
     /// In the order of the event. Empty once the task has ended.
     pub held: Vec<Source>,

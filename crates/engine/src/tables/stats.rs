@@ -13,11 +13,10 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::resources::{put_usage_totals, take_usage_totals};
 use crate::fault::{DecodeError, Fault};
 use crate::tables::outcomes::{DayWindow, HourWindow};
+use crate::tables::prefixes::row;
 use crate::tables::{bytes_key, number_at, number_key};
 
 const VERSION: u8 = 1;
-const TAG: u8 = b'b';
-const QUEUE_TAG: u8 = b'~';
 const USAGE: u8 = 5;
 const CODE: u8 = 6;
 /// Tags of the fields that format 4 added.
@@ -27,14 +26,14 @@ const UNRESOLVED: u8 = 102;
 
 /// Counts events in the current and the previous period of `PERIOD_MS`, to estimate a rate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Recent<const PERIOD_MS: u64> {
+pub struct Recent<const PERIOD_MS: u64> {
     /// The period of the last event, counted from the epoch.
     period: u64,
     current: u64,
     previous: u64,
 }
 
-pub(crate) type LastMinute = Recent<60_000>;
+pub type LastMinute = Recent<60_000>;
 pub(crate) type LastHour = Recent<3_600_000>;
 
 impl<const PERIOD_MS: u64> Recent<PERIOD_MS> {
@@ -72,7 +71,7 @@ impl<const PERIOD_MS: u64> Recent<PERIOD_MS> {
 
 /// Part of a queue's row. It outlives a clear.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct QueueCounters {
+pub struct QueueCounters {
     pub totals: Activity,
     pub posted: LastMinute,
     pub acked: LastMinute,
@@ -80,7 +79,7 @@ pub(crate) struct QueueCounters {
 
 /// Part of a queue's row, from cluster version 3. It outlives a clear.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct QueueRings {
+pub struct QueueRings {
     /// The queue's store at its first sample, which no other queue ever has; 0 before.
     pub id: u64,
     /// As in `MessageCounters`.
@@ -91,7 +90,7 @@ pub(crate) struct QueueRings {
 /// ordering key. It is the oldest, except after the key that it belonged to has drained; then each
 /// other key is considered again when it advances or grows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct OldParked(pub Option<Position>);
+pub struct OldParked(pub Option<Position>);
 
 impl OldParked {
     /// Whether the message at `position` would take its place.
@@ -113,7 +112,7 @@ impl OldParked {
 
 /// Part of a project's row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct MessageCounters {
+pub struct MessageCounters {
     pub totals: Activity,
     /// The step of `StatsRange::Hour` whose sample was written last.
     pub step: u64,
@@ -121,7 +120,7 @@ pub(crate) struct MessageCounters {
 
 /// Part of a project's `WorkUsage`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct TaskCounters {
+pub struct TaskCounters {
     pub ended: EndCounts,
     /// Scheduled runs that were too late or could not create their task.
     pub missed_runs: u64,
@@ -354,12 +353,12 @@ pub(crate) fn decode_usage(bytes: &[u8]) -> Result<TaskTotals, DecodeError> {
 
 /// Begins the keys of all statistics rows of a project.
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(TAG, project)
+    number_key(row::STATS, project)
 }
 
 /// Begins the keys of both rings of a queue.
 pub(crate) fn queue_rings_prefix(id: u64) -> Vec<u8> {
-    number_key(QUEUE_TAG, id)
+    number_key(row::QUEUE_STATS, id)
 }
 
 pub(crate) fn ring_prefix(owner: u64, series: Series, range: StatsRange) -> Vec<u8> {
@@ -369,7 +368,7 @@ pub(crate) fn ring_prefix(owner: u64, series: Series, range: StatsRange) -> Vec<
         (Series::Tasks, StatsRange::Hour) => 3,
         (Series::Tasks, StatsRange::Day) => 4,
     };
-    bytes_key(if series == Series::Queue { QUEUE_TAG } else { TAG }, owner, &[ring])
+    bytes_key(if series == Series::Queue { row::QUEUE_STATS } else { row::STATS }, owner, &[ring])
 }
 
 pub(crate) fn sample_key(owner: u64, series: Series, range: StatsRange, step: u64) -> Vec<u8> {
@@ -379,7 +378,7 @@ pub(crate) fn sample_key(owner: u64, series: Series, range: StatsRange, step: u6
 }
 
 pub(crate) fn usage_key(project: u64, day: u64, code: &str) -> Vec<u8> {
-    bytes_key(TAG, project, &[&[USAGE][..], &day.to_be_bytes(), code.as_bytes()].concat())
+    bytes_key(row::STATS, project, &[&[USAGE][..], &day.to_be_bytes(), code.as_bytes()].concat())
 }
 
 /// The day and the code name of a `usage_key`.
@@ -390,11 +389,11 @@ pub(crate) fn usage_of(key: &[u8]) -> Result<(u64, &str), Fault> {
 }
 
 pub(crate) fn code_prefix(project: u64) -> Vec<u8> {
-    bytes_key(TAG, project, &[CODE])
+    bytes_key(row::STATS, project, &[CODE])
 }
 
 pub(crate) fn code_key(project: u64, code: CodeId) -> Vec<u8> {
-    bytes_key(TAG, project, &[&[CODE][..], &code.0.to_be_bytes()].concat())
+    bytes_key(row::STATS, project, &[&[CODE][..], &code.0.to_be_bytes()].concat())
 }
 
 pub(crate) fn activity_values(of: Activity) -> [u64; 7] {
@@ -451,21 +450,4 @@ fn take_totals(reader: &mut Reader<'_>) -> Result<TaskTotals, DecodeError> {
 fn take_histogram(reader: &mut Reader<'_>) -> Result<Histogram, DecodeError> {
     let [sum_ms, min_ms, max_ms] = take_all(reader)?;
     Ok(Histogram { buckets: take_all(reader)?, sum_ms, min_ms, max_ms })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_rate_fades_over_the_period_after_its_events() {
-        let mut recent = LastMinute::default();
-        for _ in 0..60 {
-            recent.count(Millis(90_000));
-        }
-        let estimates = [90_000, 120_000, 150_000, 179_999, 180_000, 59_999];
-        assert_eq!(estimates.map(|now| recent.estimate(Millis(now))), [60, 60, 30, 1, 0, 0]);
-        recent.count(Millis(150_000));
-        assert_eq!(recent.estimate(Millis(150_000)), 31);
-    }
 }

@@ -12,13 +12,11 @@ use bessemer_seam::kv::{KvRead, Table};
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::stream::{put_item, take_item};
 use crate::fault::{DecodeError, Fault};
+use crate::tables::prefixes::{index, row};
 use crate::tables::task::TaskRow;
 use crate::tables::{bytes_key, number_key, read};
 
 const VERSION: u8 = 1;
-pub(crate) const STREAMS: &[u8] = b"*s";
-const STEPS: &[u8] = b"*t";
-const FAMILY: u8 = b'*';
 /// What a chunk counts besides its changes.
 const CHUNK_OVERHEAD_BYTES: u64 = 64;
 
@@ -75,11 +73,11 @@ pub(crate) struct Chunk {
 }
 
 pub(crate) fn key(job: TaskId) -> Vec<u8> {
-    [STREAMS, &job.0.to_be_bytes()].concat()
+    [row::STREAM.bytes(), &job.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn steps_key(stream: u64) -> Vec<u8> {
-    [STEPS, &stream.to_be_bytes()].concat()
+    [row::STREAM_STEP.bytes(), &stream.to_be_bytes()].concat()
 }
 
 pub(crate) fn chunk_key(stream: u64, chunk: u64) -> Vec<u8> {
@@ -92,12 +90,12 @@ pub(crate) fn chunks_end(stream: u64) -> Vec<u8> {
 }
 
 pub(crate) fn family_key(parent: TaskId, chunk: u64) -> Vec<u8> {
-    bytes_key(FAMILY, parent.0, &chunk.to_be_bytes())
+    bytes_key(index::CHILD_STREAM, parent.0, &chunk.to_be_bytes())
 }
 
 /// The first key after the chunks of a job's children.
 pub(crate) fn family_end(parent: TaskId) -> Vec<u8> {
-    number_key(FAMILY, parent.0 + 1)
+    number_key(index::CHILD_STREAM, parent.0 + 1)
 }
 
 pub(crate) fn find(view: &dyn KvRead, job: TaskId) -> Result<Option<StreamRow>, Fault> {

@@ -7,14 +7,13 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::notify::{put_format, put_item, put_kinds, take_format, take_item, take_kinds};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 /// Added by format 5.
 const ROUTING_KEY: u8 = 1;
 /// Added by format 6.
 const REPEAT_BEFORE: u8 = 2;
-
-pub(crate) const ALL: &[u8] = b"$";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SubscriptionRow {
@@ -43,7 +42,7 @@ pub struct SubscriptionRow {
 }
 
 pub(crate) fn prefix(project: &ProjectId) -> Vec<u8> {
-    bytes_key(ALL[0], project.as_str().len() as u64, project.as_str().as_bytes())
+    bytes_key(row::SUBSCRIPTION, project.as_str().len() as u64, project.as_str().as_bytes())
 }
 
 pub(crate) fn key(project: &ProjectId, name: &str) -> Vec<u8> {

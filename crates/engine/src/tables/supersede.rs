@@ -8,6 +8,7 @@ use bessemer_model::TaskId;
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::index;
 
 /// These continue the tags of `task_flow.rs`.
 const NUMBER: u8 = 180;
@@ -16,7 +17,7 @@ const FAMILY: u8 = 182;
 const REVOKED: u8 = 183;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Supersession {
+pub struct Supersession {
     /// `TaskOptions::supersede` of its job.
     pub number: Option<u64>,
     /// `task/once.rs` keeps `number` under this try, which is the first one of the newest job.
@@ -30,7 +31,7 @@ pub(crate) struct Supersession {
 /// Why a task is cancelled for good. It then ends as cancelled whatever its runner reports, and its
 /// token is refused, so that it can start nothing more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Revoked {
+pub enum Revoked {
     Superseded = 0,
     /// Its end creates no task or message, because that would copy its data.
     Deleted = 1,
@@ -55,7 +56,7 @@ impl Revoked {
 }
 
 pub(crate) fn family_prefix(family: TaskId) -> Vec<u8> {
-    [&b"~f"[..], &family.0.to_be_bytes()].concat()
+    [index::FAMILY_MEMBER.bytes(), &family.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn family_key(family: TaskId, task: TaskId) -> Vec<u8> {

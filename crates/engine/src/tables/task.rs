@@ -27,6 +27,7 @@ use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::{put_priority, take_priority};
 use crate::fault::DecodeError;
 use crate::tables::log::LogSpan;
+use crate::tables::prefixes::{index, row};
 use crate::tables::source::{self, BatchRow, Source};
 use crate::tables::task_flow::TaskFlow;
 use crate::tables::{bytes_key, number_key, short_key};
@@ -52,7 +53,7 @@ const MESSAGES: u8 = 23;
 const WORKER_VERSIONS: u8 = 160;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct TaskRow {
+pub struct TaskRow {
     /// Number of its project.
     pub project: u64,
     pub code: CodeId,
@@ -130,7 +131,7 @@ pub enum HandedTo {
 
 /// What became of a task on one runner.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct AttemptRow {
+pub struct AttemptRow {
     pub holder: Holder,
     pub assigned_at: Millis,
     /// When the runner said so.
@@ -169,18 +170,18 @@ pub(crate) fn planned_stops(attempts: &[AttemptRow]) -> u32 {
 
 /// A runner in one of its incarnations.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Holder {
+pub struct Holder {
     pub runner: RunnerId,
     pub incarnation: u64,
 }
 
 pub(crate) fn key(task: TaskId) -> [u8; 9] {
-    short_key(b'J', task.0)
+    short_key(row::TASK, task.0)
 }
 
 /// In `Table::Row`: the id of the newest unfinished task with this unique value.
 pub(crate) fn unique_key(code: CodeId, value: &str) -> Vec<u8> {
-    bytes_key(b'=', code.0, value.as_bytes())
+    bytes_key(row::UNIQUE, code.0, value.as_bytes())
 }
 
 pub(crate) fn payload_key(task: TaskId) -> Vec<u8> {
@@ -190,9 +191,6 @@ pub(crate) fn payload_key(task: TaskId) -> Vec<u8> {
 pub(crate) fn result_key(task: TaskId) -> Vec<u8> {
     [&task.0.to_be_bytes()[..], &[1]].concat()
 }
-
-/// Begins the keys of all tasks that wait.
-pub(crate) const WAITING: &[u8] = b"W";
 
 /// Added to the priority of a task with a key. Monitoring counts it in `W`, but it gets its slot
 /// through the turns of `task_key.rs`.
@@ -206,11 +204,11 @@ pub(crate) fn waits_for(key: &[u8]) -> Option<&str> {
 
 /// Begins the keys of all tasks of a code that wait.
 pub(crate) fn waiting_of(code: CodeId) -> Vec<u8> {
-    number_key(WAITING[0], code.0)
+    number_key(index::WAITING_TASK, code.0)
 }
 
 fn waiting_head(code: CodeId, priority: Priority) -> Vec<u8> {
-    bytes_key(WAITING[0], code.0, &[priority as u8])
+    bytes_key(index::WAITING_TASK, code.0, &[priority as u8])
 }
 
 /// Begins the keys of all tasks of a code, a priority and a pool that wait, the oldest first.
@@ -223,7 +221,7 @@ pub(crate) fn waiting(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<
 /// As `waiting`, for the tasks that have a key.
 pub(crate) fn waiting_keyed(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<u8> {
     let mut key = waiting(code, priority, pool);
-    key[WAITING.len() + size_of::<CodeId>()] |= KEYED;
+    key[index::WAITING_TASK.len() + size_of::<CodeId>()] |= KEYED;
     key
 }
 
@@ -235,7 +233,7 @@ pub(crate) fn waiting_key(code: CodeId, row: &TaskRow, task: TaskId) -> Vec<u8> 
 }
 
 pub(crate) fn held(runner: &RunnerId) -> Vec<u8> {
-    let mut key = vec![b'O'];
+    let mut key = index::RUNNER_TASK.to_vec();
     put_name(&mut key, runner.as_str());
     key
 }
@@ -253,7 +251,7 @@ pub(crate) fn held_key(runner: &RunnerId, task: TaskId) -> Vec<u8> {
 }
 
 pub(crate) fn listed_key(project: u64, task: TaskId) -> Vec<u8> {
-    bytes_key(b'Y', project, &(!task.0).to_be_bytes())
+    bytes_key(index::PROJECT_TASK, project, &(!task.0).to_be_bytes())
 }
 
 impl TaskRow {

@@ -66,7 +66,7 @@ const IS_EDITED: u8 = 186;
 
 /// A retry starts with a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct TaskFlow {
+pub struct TaskFlow {
     /// As in `TaskOptions`.
     pub key: Box<str>,
     /// It has `key` from the task that started it, so no per-key limit applies to it.
@@ -136,7 +136,7 @@ pub(crate) struct TaskFlow {
 
 /// What the submit of a task asked for, where the row cannot show it before the registration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Unregistered {
+pub struct Unregistered {
     pub inherits_priority: bool,
     pub expires_at: Option<Millis>,
 }

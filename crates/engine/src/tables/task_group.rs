@@ -18,7 +18,9 @@ use crate::codec::task_group::{put_callback_options, take_callback_options};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::take_one;
 use crate::fault::DecodeError;
+use crate::tables::bytes_key;
 use crate::tables::journal::Waiter;
+use crate::tables::prefixes::{index, row};
 use crate::tables::supersede::Revoked;
 use crate::tables::task::{HandedTo, put_handed_to, take_handed_to};
 use crate::tables::task_group_retry::GroupRetry;
@@ -46,7 +48,7 @@ pub struct GroupRow {
     pub counts: MemberCounts,
     pub results_dropped: u32,
     /// Size of the callback's payload and the kept results.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// Of its members, in the order of their first use. At most `TASK_GROUP_CODES_MAX`.
     pub codes: Vec<CodeName>,
     pub then: Option<Destination>,
@@ -68,7 +70,7 @@ pub struct GroupRow {
     pub retry: GroupRetry,
     /// The task whose token created it.
     pub started_by: Option<TaskId>,
-    pub(crate) waiter: Option<Waiter>,
+    pub waiter: Option<Waiter>,
     pub(crate) callback_options: CallbackOptions,
     /// The family of the task that has started it, which its callback joins.
     pub(crate) family: Option<TaskId>,
@@ -138,43 +140,39 @@ pub struct GroupUsage {
     pub cancelled: u64,
 }
 
-fn tagged(tag: &[u8; 2], number: u64, rest: &[u8]) -> Vec<u8> {
-    [&tag[..], &number.to_be_bytes(), rest].concat()
-}
-
 fn with_number(mut prefix: Vec<u8>, number: u64) -> Vec<u8> {
     prefix.extend(number.to_be_bytes());
     prefix
 }
 
 pub(crate) fn key(group: TaskGroupId) -> Vec<u8> {
-    tagged(b"Og", group.0, &[])
+    bytes_key(row::GROUP, group.0, &[])
 }
 
 pub(crate) fn name_key(project: u64, name: &str) -> Vec<u8> {
-    tagged(b"On", project, name.as_bytes())
+    bytes_key(row::GROUP_NAME, project, name.as_bytes())
 }
 
 pub(crate) fn member_key(group: TaskGroupId, index: u32) -> Vec<u8> {
-    tagged(b"Om", group.0, &index.to_be_bytes())
+    bytes_key(row::GROUP_MEMBER, group.0, &index.to_be_bytes())
 }
 
 pub(crate) fn identity_key(group: TaskGroupId, identity: Identity) -> Vec<u8> {
-    let mut key = tagged(b"Oi", group.0, &identity.digest);
+    let mut key = bytes_key(row::GROUP_IDENTITY, group.0, &identity.digest);
     key.extend(identity.occurrence.to_be_bytes());
     key
 }
 
 pub(crate) fn occurrences_key(group: TaskGroupId, digest: &Digest) -> Vec<u8> {
-    tagged(b"Oc", group.0, digest)
+    bytes_key(row::GROUP_OCCURRENCES, group.0, digest)
 }
 
-pub(crate) fn usage_key(project: u64) -> Vec<u8> {
-    tagged(b"Ou", project, &[])
+pub fn usage_key(project: u64) -> Vec<u8> {
+    bytes_key(row::GROUP_USAGE, project, &[])
 }
 
 pub(crate) fn groups_in(project: u64, state: GroupState) -> Vec<u8> {
-    tagged(b"gl", project, &[state as u8])
+    bytes_key(index::GROUP_BY_STATE, project, &[state as u8])
 }
 
 pub(crate) fn listed_key(project: u64, state: GroupState, group: TaskGroupId) -> Vec<u8> {
@@ -182,7 +180,7 @@ pub(crate) fn listed_key(project: u64, state: GroupState, group: TaskGroupId) ->
 }
 
 pub(crate) fn members_in(group: TaskGroupId, state: MemberState) -> Vec<u8> {
-    tagged(b"gm", group.0, &[state as u8])
+    bytes_key(index::GROUP_MEMBER_BY_STATE, group.0, &[state as u8])
 }
 
 pub(crate) fn member_state_key(group: TaskGroupId, state: MemberState, index: u32) -> Vec<u8> {
@@ -190,7 +188,7 @@ pub(crate) fn member_state_key(group: TaskGroupId, state: MemberState, index: u3
 }
 
 pub(crate) fn idle_groups(project: u64) -> Vec<u8> {
-    tagged(b"gr", project, &[])
+    bytes_key(index::IDLE_GROUP, project, &[])
 }
 
 pub(crate) fn idle_key(project: u64, since: Millis, group: TaskGroupId) -> Vec<u8> {
@@ -365,7 +363,7 @@ impl Occurrences {
 }
 
 impl GroupUsage {
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.u8(VERSION);
         let loads = [self.active, self.idle].map(|load| [load.groups, load.members, load.bytes]);

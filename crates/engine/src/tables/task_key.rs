@@ -21,6 +21,7 @@ use crate::fault::{DecodeError, Fault};
 use crate::tables::bucket::Bucket;
 use crate::tables::closed::Closed;
 use crate::tables::limit::{Backoff, put_numbers, take_numbers};
+use crate::tables::prefixes::{index, row};
 use crate::tables::stats::Embedded;
 use crate::tables::{bytes_key, number_key, read};
 
@@ -112,17 +113,17 @@ pub(crate) fn split_name(name: &str) -> (&str, bool) {
 }
 
 pub(crate) fn key(code: CodeId, name: &str) -> Vec<u8> {
-    bytes_key(b'K', code.0, name.as_bytes())
+    bytes_key(row::TASK_KEY, code.0, name.as_bytes())
 }
 
 pub(crate) fn place_key(code: CodeId, class: usize, place: u32) -> Vec<u8> {
-    [&bytes_key(b'R', code.0, &[class as u8])[..], &place.to_be_bytes()].concat()
+    [&bytes_key(row::TASK_KEY_BY_SIZE, code.0, &[class as u8])[..], &place.to_be_bytes()].concat()
 }
 
 /// Begins the index keys of all waiting tasks of a key.
 pub(crate) fn backlog(code: CodeId, name: &str) -> Vec<u8> {
     let mut writer = Writer::with_capacity(16 + name.len());
-    writer.raw(&number_key(b'B', code.0));
+    writer.raw(&number_key(index::KEY_BACKLOG, code.0));
     writer.text(name);
     writer.finish()
 }
@@ -134,7 +135,7 @@ pub(crate) fn queue(code: CodeId, name: &str, priority: Priority, pool: &PoolNam
 
 /// Begins the index keys of the turns within a priority and pool.
 pub(crate) fn turns(code: CodeId, priority: Priority, pool: &PoolName) -> Vec<u8> {
-    with_queue(&number_key(b'N', code.0), priority, pool)
+    with_queue(&number_key(index::KEY_TURN, code.0), priority, pool)
 }
 
 fn with_queue(prefix: &[u8], priority: Priority, pool: &PoolName) -> Vec<u8> {

@@ -17,7 +17,7 @@ const UNFIT_ATTEMPTS: u8 = 173;
 const IS_UNFIT: u8 = 174;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct TaskOutcome {
+pub struct TaskOutcome {
     /// Set when it ends as `End::Error`. Read it with `TaskRow::cause`.
     pub cause: Option<Cause>,
     /// The retries that its job has asked for without a `retries` setting, since the last manual one.
@@ -31,7 +31,7 @@ pub(crate) struct TaskOutcome {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Throttled {
+pub struct Throttled {
     pub since: Millis,
     /// The number of the first attempt that was throttled.
     pub attempt: u32,

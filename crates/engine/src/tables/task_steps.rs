@@ -18,7 +18,7 @@ const WAIT: u8 = 114;
 const SUSPENSIONS: u8 = 115;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct TaskSteps {
+pub struct TaskSteps {
     /// The fresh retry that began its run, if one did.
     pub run: Option<TaskId>,
     /// It counts in `JournalRow::tries`.
@@ -34,7 +34,7 @@ pub(crate) struct TaskSteps {
 
 /// What the attempts of a task that was suspended do not tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Suspensions {
+pub struct Suspensions {
     /// The number of the newest attempt that ended in a suspension.
     pub attempt: u32,
     /// The oldest attempts, which the row no longer lists, and how long they ran.

@@ -14,6 +14,7 @@ use bessemer_model::{
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
+use crate::tables::prefixes::index;
 use crate::tables::{deduplication, reference, task_key};
 
 const VERSION: u8 = 1;
@@ -58,7 +59,7 @@ const FAMILY: u8 = 176;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Timer {
+pub enum Timer {
     /// A reservation ends.
     Lapse { due: Millis, store: StoreId, position: Position },
     /// A delayed message's time comes.
@@ -228,7 +229,7 @@ impl Timer {
 
     pub fn key(&self) -> Vec<u8> {
         let mut writer = Writer::with_capacity(32);
-        writer.u8(b'T');
+        writer.raw(&index::TIMER);
         writer.fixed(self.due().0);
         let (kind, subject) = self.kind_and_subject();
         writer.u8(kind);
@@ -280,7 +281,7 @@ impl Timer {
 
     pub fn decode(key: &[u8]) -> Result<Timer, DecodeError> {
         let mut reader = Reader::new("timer key", key);
-        if reader.u8()? != b'T' {
+        if [reader.u8()?] != *index::TIMER {
             return Err(reader.malformed());
         }
         let due = Millis(reader.fixed()?);
@@ -353,13 +354,13 @@ impl Timer {
 }
 
 /// The first key any timer due at `due` or later can have.
-pub(crate) fn from(due: Millis) -> Vec<u8> {
-    crate::tables::number_key(b'T', due.0)
+pub fn from(due: Millis) -> Vec<u8> {
+    crate::tables::number_key(index::TIMER, due.0)
 }
 
 /// The key before which all timers end.
-pub(crate) fn end() -> Vec<u8> {
-    vec![b'T' + 1]
+pub fn end() -> Vec<u8> {
+    crate::tables::end_of(&index::TIMER)
 }
 
 impl ExpiryRun {
@@ -382,35 +383,5 @@ impl ExpiryRun {
         };
         reader.end()?;
         Ok(run)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn timers_read_back_and_are_ordered_by_due_then_kind() {
-        let (store, position) = (StoreId(u64::MAX), Position(u64::MAX));
-        let timers = [
-            Timer::Retry { due: Millis(4), number: 1, key: "late".into() },
-            Timer::Lapse { due: Millis(5), store, position },
-            Timer::Delay { due: Millis(5), store: StoreId(0), position },
-            Timer::Retry { due: Millis(5), number: 0, key: "".into() },
-            Timer::Expiry { due: Millis(5), store: StoreId(0), first: Position(0) },
-            Timer::Task { due: Millis(5), task: TaskId(0) },
-            Timer::Ended { due: Millis(5), task: TaskId(0) },
-            Timer::Slot { due: Millis(5), schedule: ScheduleId(0) },
-            Timer::Package { due: Millis(5), package: PackageId(0) },
-            Timer::Runner { due: Millis(5), joins: 0, runner: RunnerId::new("a") },
-            Timer::Lapse { due: Millis(256), store: StoreId(0), position: Position(0) },
-        ];
-        for pair in timers.windows(2) {
-            assert!(pair[0].key() < pair[1].key());
-        }
-        for timer in timers {
-            assert!(timer.key() >= from(timer.due()) && timer.key() < end());
-            assert_eq!(Timer::decode(&timer.key()), Ok(timer));
-        }
     }
 }

@@ -14,6 +14,7 @@ use crate::tables::closed::Closed;
 use crate::tables::function_history::Totals;
 use crate::tables::history::Retention;
 use crate::tables::job::{JobTotals, Size};
+use crate::tables::prefixes::row;
 use crate::tables::short_key;
 use crate::tables::stats::{Embedded, TaskCounters};
 
@@ -38,10 +39,9 @@ const KEY_SETTINGS: u8 = 153;
 /// Added by format 6.
 const JOBS: u8 = 160;
 const STREAM_BYTES: u8 = 244;
-pub(crate) const LAST_NUMBER: &[u8] = b"n";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct WorkUsage {
+pub struct WorkUsage {
     pub codes: u64,
     /// Tasks without an end, those of them that a runner has, and tasks with one.
     pub tasks: u64,
@@ -87,7 +87,7 @@ pub(crate) struct WorkUsage {
 }
 
 pub(crate) fn key(project: u64) -> [u8; 9] {
-    short_key(b'w', project)
+    short_key(row::WORK_USAGE, project)
 }
 
 impl WorkUsage {

@@ -9,6 +9,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::fault::DecodeError;
 use crate::tables::bytes_key;
 use crate::tables::deployment::TaskCounts;
+use crate::tables::prefixes::row;
 
 const VERSION: u8 = 1;
 
@@ -29,7 +30,7 @@ pub struct VersionRow {
 }
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    bytes_key(b'A', project, b"v")
+    bytes_key(row::APPLICATION, project, b"v")
 }
 
 pub(crate) fn key(project: u64, id: &VersionId) -> Vec<u8> {

@@ -124,7 +124,7 @@ pub(super) fn settings_of(state: &State, row: &TaskRow) -> Result<Scheduling, Fa
 }
 
 /// Between `first * 2^step` and twice that. At `max`, the range stays `max / 2..=max`.
-fn jittered(first: Millis, max: Millis, step: u32, seed: u64) -> Millis {
+pub fn jittered(first: Millis, max: Millis, step: u32, seed: u64) -> Millis {
     let first = if first == Millis::ZERO { BACKOFF_DELAY_DEFAULT.min(max) } else { first };
     let high = first.0.saturating_mul(2 << step.min(32)).min(max.0);
     let low = first.0.max(high / 2);
@@ -133,24 +133,4 @@ fn jittered(first: Millis, max: Millis, step: u32, seed: u64) -> Millis {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&seed.to_be_bytes()).update(&step.to_be_bytes()).finalize_xof().fill(&mut random);
     Millis(low + u64::from_be_bytes(random) % (high - low + 1))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn backoff_doubles_and_stays_spread_at_its_limit() {
-        let delays = |first, max, step| -> BTreeSet<u64> {
-            (0..500).map(|seed| jittered(Millis(first), Millis(max), step, seed).0).collect()
-        };
-        for (step, range) in [(0, 4..=8), (1, 8..=16), (2, 15..=30), (u32::MAX, 15..=30)] {
-            assert_eq!(delays(4, 30, step), range.collect(), "step {step}");
-        }
-        assert_eq!(delays(0, 1_002, 0), [1_000, 1_001, 1_002].into());
-        assert_eq!(delays(0, 7, 3), [7].into());
-        assert_eq!(delays(DELAY_MAX.0, DELAY_MAX.0, 99), [DELAY_MAX.0].into());
-    }
 }

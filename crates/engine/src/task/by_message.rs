@@ -12,20 +12,24 @@ use crate::group::lookup::group;
 use crate::state::State;
 use crate::tables::lineage::{Provenance, ProvenanceRun};
 use crate::tables::message::MessageRow;
+use crate::tables::prefixes::{index, row};
 use crate::tables::task::TaskRow;
-use crate::tables::{bytes_key, number_at, usage};
+use crate::tables::{bytes_key, number_at};
 use crate::task_group::lookup::numbers;
 
-const UPGRADE_KEY: &[u8] = b"n@";
 /// Bounds a batch's row. Later messages lose their provenance when they are acknowledged.
 pub(crate) const PROVENANCE_RUNS_MAX: usize = 10;
 
 fn prefix(project: u64, message: MessageId) -> Vec<u8> {
-    bytes_key(b'@', project, &message.0.to_be_bytes())
+    bytes_key(index::TASK_BY_MESSAGE, project, &message.0.to_be_bytes())
 }
 
 pub(crate) fn key(project: u64, message: MessageId, task: TaskId) -> Vec<u8> {
-    bytes_key(b'@', project, [message.0.to_be_bytes(), (!task.0).to_be_bytes()].as_flattened())
+    bytes_key(
+        index::TASK_BY_MESSAGE,
+        project,
+        [message.0.to_be_bytes(), (!task.0).to_be_bytes()].as_flattened(),
+    )
 }
 
 /// Indexes a new task. The caller saves it.
@@ -90,9 +94,9 @@ pub(crate) fn remove(state: &mut State, id: TaskId, row: &TaskRow) {
 
 /// Records where the index starts, at the upgrade to cluster version 3.
 pub(crate) fn start(state: &mut State) -> Result<(), Fault> {
-    if let Some(mut value) = state.rows.get(Table::Row, usage::LAST_NUMBER)? {
+    if let Some(mut value) = state.rows.get(Table::Row, row::LAST_NUMBER.bytes())? {
         value.extend(state.core.next_sequence.to_be_bytes());
-        state.rows.put(Table::Row, UPGRADE_KEY, value);
+        state.rows.put(Table::Row, row::BY_MESSAGE_UPGRADE.bytes(), value);
     }
     Ok(())
 }
@@ -116,7 +120,9 @@ pub(crate) fn unindexed_until(
     if group(view)?.cluster_version < ClusterVersion::V3.0 {
         return Ok(Some(TaskId(u64::MAX)));
     }
-    let Some(value) = view.get(Table::Row, UPGRADE_KEY)? else { return Ok(None) };
+    let Some(value) = view.get(Table::Row, row::BY_MESSAGE_UPGRADE.bytes())? else {
+        return Ok(None);
+    };
     let (task, sequence) = (number_at(&value, 0)?, number_at(&value, 8)?);
     Ok(message.sequence().filter(|posted| *posted < sequence).map(|_| TaskId(task)))
 }

@@ -12,15 +12,16 @@ use bessemer_seam::kv::{KvRead, Table};
 
 use crate::fault::Fault;
 use crate::state::State;
+use crate::tables::prefixes::row;
 use crate::tables::task::TaskRow;
 use crate::tables::{bytes_key, number_at, number_key};
 
 pub(crate) fn prefix(project: u64) -> Vec<u8> {
-    number_key(b'_', project)
+    number_key(row::EARLY_ID, project)
 }
 
 pub(crate) fn key(project: u64, id: EarlyId) -> Vec<u8> {
-    bytes_key(b'_', project, &id.0)
+    bytes_key(row::EARLY_ID, project, &id.0)
 }
 
 pub(crate) fn find(view: &dyn KvRead, project: u64, id: EarlyId) -> Result<Option<TaskId>, Fault> {

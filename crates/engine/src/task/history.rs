@@ -13,9 +13,6 @@ mod job;
 pub(crate) mod replay;
 pub(crate) mod upgrade;
 
-#[cfg(test)]
-mod tests;
-
 use bessemer_model::limits::{HISTORY_AGE, HISTORY_STEP_BYTES};
 use bessemer_model::{ClusterVersion, CodeId, Millis, Outcome, ProjectId, Quota, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
@@ -102,7 +99,7 @@ pub(crate) fn link(state: &mut State, task: TaskId, next: TaskId) -> Result<(), 
 }
 
 /// The tries of the task's job, the oldest first.
-pub(super) fn tries(state: &State, id: TaskId, row: &TaskRow) -> Result<Vec<TaskId>, Fault> {
+pub fn tries(state: &State, id: TaskId, row: &TaskRow) -> Result<Vec<TaskId>, Fault> {
     row.flow.job.map_or(Ok(vec![id]), |job| Ok(crate::tables::job::stored(&state.rows, job)?.tries))
 }
 
@@ -255,7 +252,7 @@ pub(crate) fn close(state: &mut State, project: u64) -> Result<(), Fault> {
     Ok(())
 }
 
-fn stored(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
+pub fn stored(state: &State, id: TaskId) -> Result<TaskRow, Fault> {
     state.find_task(id)?.ok_or_else(|| Fault::corrupt("a try of a job is missing", task::key(id)))
 }
 

@@ -42,7 +42,7 @@ use crate::task::{
 };
 
 /// A task on its way in.
-pub(crate) struct Fresh {
+pub struct Fresh {
     pub payload: Vec<u8>,
     /// As in `TaskRow`.
     pub header_bytes: u32,
@@ -68,7 +68,7 @@ pub(crate) struct Fresh {
 }
 
 /// Begins a task of `code`. The caller saves the code.
-pub(crate) fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Result<TaskId, Fault> {
+pub fn begin(state: &mut State, code: &mut OpenCode, new: Fresh) -> Result<TaskId, Fault> {
     let (id, now) = (TaskId(state.next_number()?), state.now());
     begin_as(state, code, id, now, new)
 }
@@ -520,7 +520,7 @@ pub(crate) fn take_out(
 }
 
 /// Ends the task, which has not ended; makes the next one if it is to be run again.
-pub(crate) fn finish(
+pub fn finish(
     state: &mut State,
     code: &mut OpenCode,
     id: TaskId,
@@ -667,6 +667,3 @@ pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     }
     log::forget(state, id, &mut row);
 }
-
-#[cfg(test)]
-mod tests;

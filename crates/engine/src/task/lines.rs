@@ -26,7 +26,7 @@ const LINES_MAX: usize = 64;
 
 /// What the current entry has changed. Empty between entries.
 #[derive(Default)]
-pub(crate) struct Changes {
+pub struct Changes {
     /// Since the last `sync`.
     codes: BTreeMap<CodeId, CodeChanges>,
     /// Those in which a task may be able to start now.

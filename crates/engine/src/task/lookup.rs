@@ -17,6 +17,7 @@ use crate::paging::{Page, each};
 use crate::pool::lookup::admits;
 use crate::project::lookup::smoke::is_smoke;
 use crate::tables::code::{self, CodeRow};
+use crate::tables::prefixes::row;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::usage::{self, WorkUsage};
 use crate::tables::{garbage, number_at, read, refill};
@@ -113,7 +114,7 @@ impl WaitingTask {
 
 /// The nodes of the newest `EnableRefill`; `None` before the first.
 pub fn unavailable_nodes(view: &dyn KvRead) -> Result<Option<Vec<NodeId>>, Fault> {
-    read(view, Table::Row, refill::KEY, refill::decode)
+    read(view, Table::Row, row::REFILL.bytes(), refill::decode)
 }
 
 /// Whether no runner may take tasks of this code, revision, pool and request.

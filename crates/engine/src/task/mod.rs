@@ -1,7 +1,7 @@
 //! Verbs of tasks, one a file, and the life of a task that they share.
 
 mod abort;
-pub(crate) mod backoff;
+pub mod backoff;
 pub(crate) mod batch;
 pub(crate) mod by_message;
 pub(crate) mod cancel;
@@ -12,10 +12,10 @@ pub(crate) mod early_id;
 mod edit;
 pub(crate) mod expiry;
 pub(crate) mod family;
-pub(crate) mod history;
+pub mod history;
 pub(crate) mod input;
 pub(crate) mod keys;
-pub(crate) mod life;
+pub mod life;
 pub(crate) mod lines;
 pub(crate) mod log;
 pub(crate) mod lookup;
@@ -25,7 +25,7 @@ pub(crate) mod progress;
 pub(crate) mod retry;
 pub(crate) mod retry_of;
 mod rotation;
-pub(crate) mod source;
+pub mod source;
 pub(crate) mod spans;
 pub(crate) mod submit;
 pub(crate) mod successor;

@@ -19,6 +19,7 @@ use crate::code::aliases;
 use crate::codec::bytes::Writer;
 use crate::fault::Fault;
 use crate::state::State;
+use crate::tables::prefixes::row;
 use crate::tables::task::TaskRow;
 use crate::tables::timer::Timer;
 use crate::tables::usage::WorkUsage;
@@ -32,7 +33,7 @@ fn key(project: u64, code: &CodeName, marker: &[u8], value: &str) -> Vec<u8> {
     writer.text(code.as_str());
     writer.raw(marker);
     writer.raw(value.as_bytes());
-    bytes_key(b'+', project, &writer.finish())
+    bytes_key(row::ONCE, project, &writer.finish())
 }
 
 pub(crate) fn key_of(row: &TaskRow) -> Option<Vec<u8>> {
@@ -131,7 +132,7 @@ pub(crate) fn forget(state: &mut State, row: &TaskRow) {
 }
 
 pub(crate) fn spent_prefix(project: u64) -> Vec<u8> {
-    number_key(b'-', project)
+    number_key(row::SPENT_ONCE, project)
 }
 
 fn spent_key(project: u64, digest: &[u8; 16]) -> Vec<u8> {
@@ -143,7 +144,7 @@ fn digest(key: &[u8]) -> [u8; 16] {
 }
 
 pub(crate) fn order_prefix(project: u64) -> Vec<u8> {
-    number_key(b']', project)
+    number_key(row::SPENT_ONCE_ORDER, project)
 }
 
 fn order_key(project: u64, due: Millis, digest: &[u8; 16]) -> Vec<u8> {

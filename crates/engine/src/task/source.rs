@@ -170,22 +170,10 @@ fn holds(source: &Source, row: &MessageRow) -> bool {
 }
 
 /// The code's own, or one that doubles each time.
-fn delay(retry_delay: Millis, reserved_count: u32) -> Millis {
+pub fn delay(retry_delay: Millis, reserved_count: u32) -> Millis {
     if retry_delay > Millis::ZERO {
         return retry_delay;
     }
     let doubled = MESSAGE_RETRY_DELAY_MIN.0 << reserved_count.saturating_sub(1).min(16);
     Millis(doubled).min(MESSAGE_RETRY_DELAY_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn who_fails_again_and_again_waits_longer() {
-        let seconds = |count| delay(Millis::ZERO, count).0 / 1_000;
-        assert_eq!([1, 2, 3, 6, 7, 8, u32::MAX].map(seconds), [1, 2, 4, 32, 60, 60, 60]);
-        assert_eq!(delay(Millis(5), 9), Millis(5));
-    }
 }

@@ -14,11 +14,12 @@ use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::reference::link;
 use crate::state::State;
+use crate::tables::prefixes::index;
 use crate::tables::task::TaskRow;
 use crate::task::{cancel, expiry, life, suspension};
 
 pub(crate) fn prefix(code: CodeId) -> Vec<u8> {
-    [&b"~u"[..], &code.0.to_be_bytes()].concat()
+    [index::UNFIT_CODE.bytes(), &code.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn key_of(id: TaskId, row: &TaskRow) -> Option<Vec<u8>> {

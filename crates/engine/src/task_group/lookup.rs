@@ -34,11 +34,7 @@ pub struct MemberPage {
     pub has_more: bool,
 }
 
-pub(crate) fn named(
-    view: &dyn KvRead,
-    project: u64,
-    name: &str,
-) -> Result<Option<GroupRow>, Fault> {
+pub fn named(view: &dyn KvRead, project: u64, name: &str) -> Result<Option<GroupRow>, Fault> {
     let id = view.get(Table::Row, &keys::name_key(project, name))?;
     id.map(|id| stored(view, TaskGroupId(number_at(&id, 0)?))).transpose()
 }
@@ -116,11 +112,7 @@ pub fn members(
     Ok(MemberPage { has_more: members.len() < indexes.len(), members })
 }
 
-pub(crate) fn member(
-    view: &dyn KvRead,
-    group: TaskGroupId,
-    index: u32,
-) -> Result<MemberRow, Fault> {
+pub fn member(view: &dyn KvRead, group: TaskGroupId, index: u32) -> Result<MemberRow, Fault> {
     let key = keys::member_key(group, index);
     let row = read(view, Table::Row, &key, MemberRow::decode)?;
     row.ok_or_else(|| Fault::corrupt("a member of a task group is missing", key))
@@ -161,6 +153,6 @@ pub(crate) fn latest_try(
     Ok(latest)
 }
 
-pub(crate) fn usage_in(view: &dyn KvRead, project: u64) -> Result<GroupUsage, Fault> {
+pub fn usage_in(view: &dyn KvRead, project: u64) -> Result<GroupUsage, Fault> {
     Ok(read(view, Table::Row, &keys::usage_key(project), GroupUsage::decode)?.unwrap_or_default())
 }

@@ -10,13 +10,11 @@ mod cancel;
 pub(crate) mod erase;
 pub(crate) mod identity;
 mod late_tries;
-pub(crate) mod lookup;
+pub mod lookup;
 pub(crate) mod members;
-mod open;
-pub(crate) mod retention;
+pub mod open;
+pub mod retention;
 mod retry;
-#[cfg(test)]
-mod tests;
 
 use bessemer_model::work::task_group::{
     GroupOutcome, GroupRef, GroupState, TaskGroupCommand, TaskGroupId,
@@ -57,7 +55,7 @@ pub(crate) fn apply(
 }
 
 /// Settles `Timer::TaskGroup`. Returns what it took of `budget`.
-pub(crate) fn come_due(state: &mut State, id: TaskGroupId, budget: usize) -> Result<usize, Fault> {
+pub fn come_due(state: &mut State, id: TaskGroupId, budget: usize) -> Result<usize, Fault> {
     let mut group = OpenGroup::of(stored(&state.rows, id)?);
     let (project, members_max) = (group.row.project, budget.min(MEMBERS_PER_STEP));
     let is_over = group.row.is_deleted || group.row.idle_since.is_some();

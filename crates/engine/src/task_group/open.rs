@@ -15,7 +15,7 @@ use crate::tables::task_group::{self as keys, GroupLoad, GroupRow, GroupUsage};
 use crate::tables::timer::Timer;
 use crate::task_group::lookup::usage_in;
 
-pub(super) struct OpenGroup {
+pub struct OpenGroup {
     pub row: GroupRow,
     /// As they are stored.
     listing: Option<Listing>,

@@ -90,7 +90,7 @@ pub(super) fn discard(
 }
 
 /// Deletes the oldest idle group if the project has too many. Its timer calls this again.
-pub(super) fn evict(state: &mut State, project: u64) -> Result<(), Fault> {
+pub fn evict(state: &mut State, project: u64) -> Result<(), Fault> {
     let idle = usage_in(&state.rows, project)?.idle;
     let is_over = idle.groups > TASK_GROUPS_MAX
         || idle.members > TASK_GROUPS_MEMBERS_MAX

@@ -71,6 +71,7 @@ mod task_history;
 mod task_limits;
 mod transcripts;
 mod unique;
+mod unit;
 mod words;
 mod work;
 mod work_words;

@@ -24,6 +24,7 @@ use crate::queue::lookup::find_queue;
 use crate::state::{body, find_message};
 use crate::tables::lineage::Child;
 use crate::tables::message::{self, MessageRow};
+use crate::tables::prefixes::{index, row};
 use crate::tables::task::{self, HandedTo, TaskRow};
 use crate::tables::{number_key, read};
 use crate::task::{by_message, input};
@@ -203,7 +204,8 @@ impl<'a> Links<'a> {
         self.is_partial |= tasks.len() == SEARCH_ROWS_MAX;
         let Some(until) = by_message::unindexed_until(self.view, id)? else { return Ok(tasks) };
         if self.unindexed.is_none() {
-            let (prefix, after) = (number_key(b'Y', self.number), (!until.0).checked_sub(1));
+            let (prefix, after) =
+                (number_key(index::PROJECT_TASK, self.number), (!until.0).checked_sub(1));
             let listed = numbers(self.view, &prefix, after, SEARCH_ROWS_MAX)?;
             self.is_partial |= listed.len() == SEARCH_ROWS_MAX;
             let mut found = Vec::new();
@@ -311,7 +313,7 @@ impl<'a> Links<'a> {
         let Some(queue) = queue.filter(|_| self.may_search()) else { return Ok(None) };
         // A report is newer than its message.
         let from = message::key(queue.store, Position(id.sequence().unwrap_or(0)));
-        let to = message::store_end(b'M', queue.store);
+        let to = message::store_end(row::MESSAGE, queue.store);
         let rows = list(self.view, Table::Row, &from, &to, SEARCH_ROWS_MAX)?;
         for (_, value) in &rows {
             let row = MessageRow::decode(value)?;

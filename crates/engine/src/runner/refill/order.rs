@@ -22,6 +22,7 @@ use crate::pool::lookup::admits;
 use crate::state::State;
 use crate::tables::end_of;
 use crate::tables::line::{self, Conditions, Fleet, Head, Line, List};
+use crate::tables::prefixes::index;
 use crate::tables::rotation::{self, FIRST_TURN};
 use crate::task::lines::current_head;
 use crate::task::lookup::lines::{OpenList, Pages, Search, Taker, read_head};
@@ -109,10 +110,10 @@ pub(super) fn fill(round: &mut Round, state: &mut State) -> Result<(), Stop> {
 impl Order<'_> {
     fn touched_fleets(&mut self, state: &mut State) -> Result<BTreeSet<Fleet>, Stop> {
         let (mut fleets, mut from) =
-            (std::mem::take(&mut state.lines.fleets), line::LISTS.to_vec());
+            (std::mem::take(&mut state.lines.fleets), index::LINE_LIST.to_vec());
         while state.lines.is_general
             && let Some((key, _)) =
-                state.rows.list(Table::Index, &from, &end_of(line::LISTS), 1)?.pop()
+                state.rows.list(Table::Index, &from, &end_of(index::LINE_LIST.bytes()), 1)?.pop()
         {
             self.round.spend(LIST_STEPS)?;
             let fleet = List::from_key(&key)?.fleet;

@@ -16,6 +16,7 @@ use super::{Candidate, PROMOTED_AFTER, READ_AHEAD_MAX, Round, Stop, load_of, pro
 use crate::apply::work::OpenCode;
 use crate::state::State;
 use crate::tables::line::fleet_of;
+use crate::tables::prefixes::index;
 use crate::tables::{end_of, number_at};
 use crate::task::lookup::{WaitingTask, startable_code};
 
@@ -43,7 +44,12 @@ fn in_one_list(one: &WaitingTask, other: &WaitingTask) -> bool {
 
 impl Round {
     pub(super) fn fill_by_codes(&mut self, state: &mut State) -> Result<(), Stop> {
-        let codes = state.rows.list(Table::Index, b"A", &end_of(b"A"), CODES_MAX + 1)?;
+        let codes = state.rows.list(
+            Table::Index,
+            index::STARTABLE_CODE.bytes(),
+            &end_of(index::STARTABLE_CODE.bytes()),
+            CODES_MAX + 1,
+        )?;
         within(codes.len(), CODES_MAX)?;
         for (key, _) in codes {
             self.read_line(state, CodeId(number_at(&key, 1)?), None)?;

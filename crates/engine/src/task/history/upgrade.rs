@@ -16,9 +16,10 @@ use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::function_history::{self as keys, Kind};
 use crate::tables::job::Size;
+use crate::tables::prefixes::row;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
-use crate::tables::{end_of, number_at, usage};
+use crate::tables::{end_of, number_at};
 
 /// Rows that are read, or tasks that are visited, for one step of a timer's budget.
 const ROWS_PER_STEP: usize = 4;
@@ -34,7 +35,7 @@ pub(super) fn adopted_before(state: &State) -> TaskId {
 
 /// Takes the first step, in the entry that raises the cluster version.
 pub(crate) fn start(state: &mut State) -> Result<(), Fault> {
-    let Some(last) = state.rows.get(Table::Row, usage::LAST_NUMBER)? else { return Ok(()) };
+    let Some(last) = state.rows.get(Table::Row, row::LAST_NUMBER.bytes())? else { return Ok(()) };
     state.core.adopts_history = true;
     step(state, TaskId(0), TaskId(number_at(&last, 0)?), TIMERS_PER_BATCH_MAX).map(drop)
 }

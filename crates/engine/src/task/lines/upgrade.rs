@@ -10,7 +10,9 @@ use bessemer_seam::kv::{KvRead, Table};
 use super::{LINES_MAX, mark, sync};
 use crate::fault::Fault;
 use crate::state::State;
-use crate::tables::line::{Line, UPGRADE};
+use crate::tables::line::Line;
+use crate::tables::prefixes::index;
+use crate::tables::prefixes::row;
 use crate::tables::{end_of, number_at, task};
 
 /// A step ends with the code package in which it finds this many lines.
@@ -23,10 +25,12 @@ pub(crate) fn start(state: &mut State) -> Result<(), Fault> {
 
 /// Takes the next step, if there is one. Returns whether the index is complete.
 pub(crate) fn proceed(state: &mut State) -> Result<bool, Fault> {
-    let Some(from) = state.rows.get(Table::Row, UPGRADE)? else { return Ok(true) };
+    let Some(from) = state.rows.get(Table::Row, row::LINES_UPGRADE.bytes())? else {
+        return Ok(true);
+    };
     let is_complete = step(state, CodeId(number_at(&from, 0)?))?;
     if is_complete {
-        state.rows.delete(Table::Row, UPGRADE);
+        state.rows.delete(Table::Row, row::LINES_UPGRADE.bytes());
     }
     sync(state)?;
     Ok(is_complete)
@@ -38,9 +42,9 @@ fn step(state: &mut State, mut from: CodeId) -> Result<bool, Fault> {
         Ok::<_, Fault>(found.map(|(key, _)| key))
     };
     let mut marked = 0;
-    while let Some(key) = first(state, &task::waiting_of(from), task::WAITING)? {
+    while let Some(key) = first(state, &task::waiting_of(from), index::WAITING_TASK.bytes())? {
         if marked >= STEP_LINES {
-            state.rows.put(Table::Row, UPGRADE, from.0.to_be_bytes().to_vec());
+            state.rows.put(Table::Row, row::LINES_UPGRADE.bytes(), from.0.to_be_bytes().to_vec());
             return Ok(false);
         }
         let (code, mut next, mut lines) = (CodeId(number_at(&key, 1)?), Some(key), 0);

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_engine::internals::apply::apply_request;
+use bessemer_engine::internals::state::State;
+use bessemer_engine::internals::state::core::Core;
+use bessemer_engine::internals::state::overlay::Overlay;
+use bessemer_engine::internals::tables::usage::WorkUsage;
+use bessemer_engine::internals::task::history::*;
 use bessemer_model::limits::{HISTORY_BYTES_DEFAULT, ONCE_VALUES_MIN};
 use bessemer_model::work::{NewTask, TaskOptions};
 use bessemer_model::{CodeName, Command, GroupId, PoolName, Request, WorkCommand, WorkOutcome};
+use bessemer_model::{Millis, Outcome, ProjectId, Quota, TaskId};
 use bessemer_seam::kv_memory::MemoryKv;
-
-use super::*;
-use crate::apply::apply_request;
-use crate::state::core::Core;
-use crate::state::overlay::Overlay;
 
 const PROJECT: u64 = 1;
 

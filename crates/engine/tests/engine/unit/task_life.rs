@@ -2,16 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_engine::internals::apply::work::OpenCode;
+use bessemer_engine::internals::state::State;
+use bessemer_engine::internals::state::core::Core;
+use bessemer_engine::internals::state::overlay::Overlay;
+use bessemer_engine::internals::tables::closed::Closed;
+use bessemer_engine::internals::tables::code::CodeRow;
+use bessemer_engine::internals::tables::task_flow::TaskFlow;
+use bessemer_engine::internals::tables::usage::WorkUsage;
+use bessemer_engine::internals::task::life::*;
 use bessemer_model::limits::{HISTORY_BYTES_DEFAULT, HISTORY_STEP_BYTES, HISTORY_TASKS_DEFAULT};
+use bessemer_model::work::{End, Priority, Ran, Took};
 use bessemer_model::{CodeId, CodeName, GroupId};
+use bessemer_model::{Millis, PoolName, TaskId};
 use bessemer_seam::kv_memory::MemoryKv;
-
-use super::*;
-use crate::state::core::Core;
-use crate::state::overlay::Overlay;
-use crate::tables::closed::Closed;
-use crate::tables::code::CodeRow;
-use crate::tables::usage::WorkUsage;
 
 fn code() -> OpenCode {
     let row = CodeRow {
@@ -33,7 +37,7 @@ fn code() -> OpenCode {
         closed: Closed::default(),
         on_workers: false,
         moved: None,
-        registration: crate::tables::code::Registration::Done,
+        registration: bessemer_engine::internals::tables::code::Registration::Done,
         recent: Default::default(),
         flow: Default::default(),
         policy: Default::default(),

@@ -2,6 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_engine::internals::apply::apply_request;
+use bessemer_engine::internals::state::State;
+use bessemer_engine::internals::state::core::Core;
+use bessemer_engine::internals::state::overlay::Overlay;
+use bessemer_engine::internals::tables::journal::{self, Waiter};
+use bessemer_engine::internals::tables::task_group::GroupRow;
+use bessemer_engine::internals::tables::task_group::{GroupUsage, usage_key};
+use bessemer_engine::internals::task::life::finish;
+use bessemer_engine::internals::task_group::lookup::named;
+use bessemer_engine::internals::task_group::lookup::{member, usage_in};
+use bessemer_engine::internals::task_group::open::OpenGroup;
+use bessemer_engine::internals::task_group::retention;
+use bessemer_engine::internals::task_group::*;
 use bessemer_model::limits::{
     TASK_GROUP_BYTES_MAX, TASK_GROUP_MEMBERS_MAX, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX,
     TASK_GROUPS_MEMBERS_MAX, TASKS_MAX,
@@ -9,20 +22,13 @@ use bessemer_model::limits::{
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::{Counted, Quotum};
 use bessemer_model::work::step::{JOURNALS_BYTES_MAX, StepAction, StepCommand};
+use bessemer_model::work::task_group::{GroupState, TaskGroupCommand};
 use bessemer_model::work::task_group::{NewGroup, NewMember};
 use bessemer_model::work::{CodeSettings, End, NewTask, Ran, TaskResult, Took};
 use bessemer_model::{CodeName, Command, GroupId, PoolName, Quota, Request, WorkCommand};
+use bessemer_model::{Millis, ProjectId, Rejection};
 use bessemer_seam::kv::Table;
 use bessemer_seam::kv_memory::MemoryKv;
-
-use super::*;
-use crate::apply::apply_request;
-use crate::state::core::Core;
-use crate::state::overlay::Overlay;
-use crate::tables::journal::{self, Waiter};
-use crate::tables::task_group::{GroupUsage, usage_key};
-use crate::task::life::finish;
-use crate::task_group::lookup::{member, usage_in};
 
 struct Fixture(State);
 
