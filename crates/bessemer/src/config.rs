@@ -259,7 +259,7 @@ fn read_file<C: Keys>(path: &Path) -> anyhow::Result<toml::Table> {
         ended(Exit::Usage, format!("cannot read the configuration file {shown}: {e}"))
     })?;
     // The parser's own text quotes the line, which may hold a secret.
-    let table = text.parse::<toml::Table>().map_err(|e| {
+    let table = crate::toml_text::parse::<toml::Table>(&text).map_err(|e| {
         let before = text.bytes().take(e.span().map_or(0, |span| span.start));
         let line = 1 + before.filter(|byte| *byte == b'\n').count();
         ended(Exit::Usage, format!("{shown} is not valid TOML at line {line}: {}", one_line(&e)))

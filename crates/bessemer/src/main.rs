@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use bessemer_cli::commands as api;
 use bessemer_cli::overview::with_groups;
 use bessemer_cli::tree::block_on;
-use bessemer_connection::{exit, random, text};
+use bessemer_connection::{exit, random, text, toml_text};
 use bessemer_host::{systemd, telemetry};
 use clap::{CommandFactory, FromArgMatches};
 

@@ -54,7 +54,7 @@ impl Contexts {
             }
             read => read.with_context(|| format!("cannot read {}", path.display()))?,
         };
-        toml::from_str(&text).map_err(|error| {
+        crate::toml_text::parse(&text).map_err(|error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             let line = 1 + before.filter(|byte| *byte == b'\n').count();
             let why = format!("{} is invalid at line {line}; fix or delete it", path.display());

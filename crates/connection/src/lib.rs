@@ -20,5 +20,6 @@ pub mod single;
 pub mod tasks;
 pub mod terminal;
 pub mod text;
+pub mod toml_text;
 pub mod transfer;
 mod url;

@@ -7,6 +7,7 @@ use std::fmt::Display;
 
 use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::terminal::escaped;
+use bessemer_connection::toml_text;
 use serde_json::{Map, Number, Value};
 use toml::de::{DeTable, DeValue};
 
@@ -33,7 +34,7 @@ impl Node {
         let ends: Vec<usize> = text.match_indices('\n').map(|(end, _)| end).collect();
         let place = |offset| format!("{file}:{}", ends.partition_point(|end| *end < offset) + 1);
         let mut problems = Problems::default();
-        let root = match DeTable::parse(&text) {
+        let root = match toml_text::check_depth(&text).and_then(|()| DeTable::parse(&text)) {
             Ok(root) => convert(&DeValue::Table(root.into_inner()), 0, &place, &mut problems),
             Err(error) => {
                 problems.add(&place(error.span().unwrap_or_default().start), error.message());

@@ -143,8 +143,9 @@ impl<R: Read + Seek> Archive<R> {
     pub fn entry(&mut self, index: usize) -> Result<(String, Kind), Error> {
         let file = self.zip.by_index_raw(index);
         let file = file.map_err(|error| unreadable("The package is damaged", error))?;
-        // Many tools write UTF-8 without the flag for it. Real CP437 is hardly ever valid UTF-8.
-        let name = str::from_utf8(file.name_raw()).unwrap_or(file.name()).replace('\\', "/");
+        // Many tools write UTF-8 without the flag for it, so `name` tries UTF-8 before CP437.
+        let name = file.name().map_err(|error| unreadable("The package is damaged", error))?;
+        let name = name.replace('\\', "/");
         let (mode, bytes) = (file.unix_mode().unwrap_or(0o755), file.size());
         let invalid = |why: &str| Err(Error::Invalid(format!("{} {why}", shown(&name))));
         if !matches!(mode & TYPE, 0 | TYPE_FILE | TYPE_FOLDER | TYPE_LINK) {
@@ -180,7 +181,8 @@ impl<R: Read + Seek> Archive<R> {
     /// Decompresses an entry and verifies its checksum. Returns its size, or stops early and
     /// returns `bytes_max + 1`.
     pub fn copy(&mut self, index: usize, to: &mut dyn Write, bytes_max: u64) -> Result<u64, Error> {
-        let name = self.zip.name_for_index(index).unwrap_or_default().to_owned();
+        let name =
+            self.zip.name_for_index(index).and_then(Result::ok).unwrap_or_default().into_owned();
         let damaged =
             |error| unreadable(&format!("{} in the package is damaged", shown(&name)), error);
         let mut file = self.zip.by_index(index).map_err(damaged)?.take(bytes_max + 1);

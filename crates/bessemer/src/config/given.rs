@@ -25,7 +25,8 @@ impl<T: for<'a> Deserialize<'a>> FromStr for Given<T> {
             Ok(_) => return Ok(Given { value: plain, kind: PhantomData }),
             Err(e) => e,
         };
-        let Ok(mut table) = format!("value = {text}").parse::<toml::Table>() else {
+        let Ok(mut table) = crate::toml_text::parse::<toml::Table>(&format!("value = {text}"))
+        else {
             return Err(one_line(&plain_error));
         };
         let value = table.remove("value").expect("the table was parsed from this key");

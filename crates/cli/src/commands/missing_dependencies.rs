@@ -54,7 +54,8 @@ fn find(zip: &File, script: Option<&Path>) -> Option<&'static str> {
                 serde_json::from_str::<Value>(&text).ok()?["dependencies"].as_object()?.len()
             }
             "pyproject.toml" => {
-                toml::from_str::<Value>(&text).ok()?["project"]["dependencies"].as_array()?.len()
+                let project: Value = bessemer_connection::toml_text::parse(&text).ok()?;
+                project["project"]["dependencies"].as_array()?.len()
             }
             _ => text.lines().filter(|line| line.trim().starts_with(|char| char != '#')).count(),
         };

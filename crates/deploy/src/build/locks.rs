@@ -7,6 +7,7 @@ use std::process::Command;
 use super::python::Python;
 use super::requirements::{OWN_NAMES, Requirements};
 use super::{PYPROJECT, document, errors, invalid, read, run, select, shown};
+use bessemer_connection::toml_text;
 
 pub const UV_LOCK: &str = "uv.lock";
 
@@ -57,7 +58,7 @@ impl UvLock {
     pub fn write_pylock(&self, work: &Path) -> anyhow::Result<PathBuf> {
         let mut flags = vec!["--format=pylock.toml", "--no-editable"];
         flags.extend(OWN_NAMES.iter().flat_map(|name| ["--no-emit-package", *name]));
-        let mut lock = toml::Value::Table(toml::from_str(&self.export(&flags)?)?);
+        let mut lock = toml::Value::Table(toml_text::parse(&self.export(&flags)?)?);
         self.relocate(&mut lock, work)?;
         // uv would compare it with this machine's interpreter, not the runners'.
         if let Some(table) = lock.as_table_mut() {

@@ -34,6 +34,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::Context;
+use bessemer_connection::toml_text;
 use bessemer_package::{Files, Item, pack_files};
 pub use listing::find_listing;
 pub use platform::{check_platform, check_python_version};
@@ -261,7 +262,7 @@ fn parse_json(path: &Path, text: &str) -> anyhow::Result<Value> {
 }
 
 fn parse_toml<T: DeserializeOwned>(path: &Path, text: &str) -> anyhow::Result<T> {
-    toml::from_str(text).map_err(|error| {
+    toml_text::parse(text).map_err(|error| {
         let at = location(path, text, error.span().map_or(0, |span| span.start));
         invalid(format!("{at}: {}", error.message()))
     })
@@ -269,7 +270,8 @@ fn parse_toml<T: DeserializeOwned>(path: &Path, text: &str) -> anyhow::Result<T>
 
 /// A JSON or TOML file. Null if it is missing or invalid, which its own tool or `Workspace` reports.
 pub fn document(path: &Path) -> Value {
-    let parse = |text: String| serde_json::from_str(&text).or_else(|_| toml::from_str(&text)).ok();
+    let parse =
+        |text: String| serde_json::from_str(&text).or_else(|_| toml_text::parse(&text)).ok();
     read(path).ok().and_then(parse).unwrap_or_default()
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use bessemer_connection::toml_text;
 use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
@@ -340,7 +341,7 @@ impl Line {
             Some((place.to_owned(), dir.join(path.replace("%20", " ")).canonicalize().ok()?))
         });
         let project = local.as_ref().filter(|_| links.is_none()).and_then(|(_, path)| {
-            toml::from_str::<Pyproject>(&read(&path.join("pyproject.toml")).ok()?).ok()
+            toml_text::parse::<Pyproject>(&read(&path.join("pyproject.toml")).ok()?).ok()
         });
         let name = project.map_or_else(|| name_of(text), |file| leading_name(&file.project.name));
         Line { text: text.to_owned(), origin, name, local }

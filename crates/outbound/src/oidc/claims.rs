@@ -148,4 +148,18 @@ mod tests {
             assert_eq!(claims.groups(claim), None, "{claim}");
         }
     }
+
+    #[test]
+    fn deeply_nested_claims_are_refused() {
+        let around = |inner: &str, depth| "[".repeat(depth) + inner + &"]".repeat(depth);
+        // serde_json parses the string under this key again.
+        let reparsed = (0..200).fold("0".to_owned(), |inner, _| {
+            let text = around(&inner, 120).replace('\\', r"\u005c").replace('"', r"\u0022");
+            format!(r#"{{"$serde_json::private::RawValue":"{text}"}}"#)
+        });
+        for value in [around("0", 100_000), reparsed] {
+            let claims = format!(r#"{{"groups":{value}}}"#);
+            assert!(serde_json::from_str::<OtherClaims>(&claims).is_err());
+        }
+    }
 }

@@ -120,7 +120,7 @@ impl Inventory {
         path.metadata().map_err(|error| unreadable(error.to_string()))?;
         let lock = files::lock(&root)?;
         let text = crate::text::read_file(&path).map_err(|error| unreadable(error.to_string()))?;
-        let inventory: Inventory = toml::from_str(&text).map_err(|error| {
+        let inventory: Inventory = crate::toml_text::parse(&text).map_err(|error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             let line = 1 + before.filter(|byte| *byte == b'\n').count();
             let why = config::one_line(&error);

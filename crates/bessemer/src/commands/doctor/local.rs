@@ -86,7 +86,7 @@ fn read(file: &Path) -> anyhow::Result<Result<(Subject, Process), String>> {
         let shown = file.display();
         ended(Exit::Usage, format!("cannot read the configuration file {shown}: {error}"))
     })?;
-    let table = text.parse::<toml::Table>().unwrap_or_default();
+    let table = crate::toml_text::parse::<toml::Table>(&text).unwrap_or_default();
     let variables = variables(file)?;
     let has = |key: &str| {
         let variable = format!("{}{}", config::ENV_PREFIX, key.to_uppercase());

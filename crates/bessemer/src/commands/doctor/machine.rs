@@ -201,7 +201,8 @@ impl Subject {
             Role::Runner(config) => vec![("token_file", &*config.token_file)],
         };
         let has_token = |file: &&Path| {
-            let table = crate::text::read_file(file).ok().and_then(|text| text.parse().ok());
+            let text = crate::text::read_file(file).ok();
+            let table = text.and_then(|text| crate::toml_text::parse(&text).ok());
             table.is_some_and(|table: toml::Table| {
                 table
                     .get("admin_token")

@@ -199,3 +199,24 @@ fn signed(
 fn parse(body: &[u8]) -> Option<Document<'_>> {
     Document::parse(std::str::from_utf8(body).ok()?.trim_start()).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_deeply_nested_response_does_not_overflow_the_stack() {
+        let depth = RESPONSE_BYTES_MAX / "<a></a>".len();
+        let xml = "<a>".repeat(depth) + &"</a>".repeat(depth);
+        assert_eq!(parse(xml.as_bytes()).expect("it is XML").descendants().count(), depth + 1);
+        assert!(parse("<a>".repeat(RESPONSE_BYTES_MAX / 3).as_bytes()).is_none());
+    }
+
+    #[test]
+    fn nested_entities_are_refused() {
+        let entity = |level: u32| format!("<!ENTITY e{} '&e{level};'>", level + 1);
+        let entities: String = (0..5_000).map(entity).collect();
+        let xml = format!("<!DOCTYPE a [<!ENTITY e0 'x'>{entities}]><a>&e5000;</a>");
+        assert!(parse(xml.as_bytes()).is_none());
+    }
+}
