@@ -51,7 +51,7 @@ use crate::options::ReplicaOptions;
 use crate::proposals::intake::Intake;
 use crate::proposals::proposer::{Messages, Proposer, Ticket};
 use crate::raft::codec::log_index;
-use crate::raft::log_store::{LogStore, check_state_reaches, last_index};
+use crate::raft::log_store::{LogStore, align_with_state, check_state_reaches};
 use crate::raft::network::Factory;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::PeerNode;
@@ -350,11 +350,13 @@ async fn prepare<W: World>(
     let (kv, book, current) = opened;
     let runtime = world.runtime();
     let group_log = log.group(options.group);
-    let log_bytes = group_log.state().entry_bytes;
     let applied = book.applied();
     check_state_reaches(applied, &group_log)
         .map_err(|error| StartError::new("opening the state", error))?;
-    let current = current.filter(|current| reaches_log(current.index(), applied, &group_log));
+    align_with_state(&group_log, book.last_applied())
+        .map_err(|error| StartError::new("repairing the log", error))?;
+    let log_bytes = group_log.state().entry_bytes;
+    let current = current.filter(|current| reaches_log(current.index(), &group_log));
     let shared = Shared {
         net: world.net(),
         world,
@@ -396,14 +398,10 @@ async fn prepare<W: World>(
     Ok(Arc::new(shared))
 }
 
-/// Whether the entries behind `snapshot` are there. A state may outlive the end of its log: entries
-/// are applied as soon as they are committed elsewhere, and a crash can take them from a log whose
-/// device was slow or full. openraft then drops the log up to the state. An older snapshot would
-/// leave a hole behind it; where there is none, openraft takes a new one.
-fn reaches_log<D: LogDisk>(snapshot: LogIndex, applied: LogIndex, log: &GroupLog<D>) -> bool {
-    let purged = LogIndex(log.state().purged.map_or(0, |(index, _)| index));
-    let dropped = if applied.0 > last_index(log) { applied } else { purged };
-    snapshot >= dropped
+/// Whether the log has every entry after `snapshot`. It does not if `align_with_state` has purged
+/// it beyond that snapshot, which is then useless to a follower, and openraft takes a new one.
+fn reaches_log<D: LogDisk>(snapshot: LogIndex, log: &GroupLog<D>) -> bool {
+    log.state().purged.is_none_or(|(purged, _)| snapshot.0 >= purged)
 }
 
 /// Begins a new cluster, unless the log already holds something.

@@ -28,7 +28,7 @@ use crate::raft::codec::{
     decode, decode_record, encode, get_log_id, get_stored_membership, get_vote, log_index,
     put_log_id, put_stored_membership, put_vote,
 };
-use crate::raft::log_store::check_state_reaches;
+use crate::raft::log_store::{check_state_reaches, continues_state};
 use crate::raft::types::{Entry, LeaderId, LogId, Membership, PeerNode, StoredMembership, Vote};
 
 /// The log is read, and the state written, in pieces of this size.
@@ -221,12 +221,16 @@ fn replay<K: Kv, D: LogDisk>(kv: &K, log: &GroupLog<D>, peers: &PeerMemory) -> i
     last.map_or(Ok(()), |last| commit(&mut engine, &last))
 }
 
-/// Calls `each` for the entries of `log` after `applied`, in order.
+/// Calls `each` for the entries of `log` after `applied`, in order. It skips those of a deposed
+/// leader that an installed snapshot has replaced.
 fn each_unapplied<D: LogDisk>(
     log: &GroupLog<D>,
     mut applied: Option<LogId>,
     mut each: impl FnMut(Entry) -> io::Result<()>,
 ) -> io::Result<()> {
+    if !continues_state(log, applied)? {
+        return Ok(());
+    }
     let next = |applied: Option<LogId>| applied.map_or(0, |id| log_index(id.index).0) + 1;
     loop {
         let records = log.read(next(applied), u64::MAX, CHUNK_BYTES).map_err(failed)?;
@@ -239,10 +243,6 @@ fn each_unapplied<D: LogDisk>(
                 return Err(io::Error::other(format!("entry {missing} is missing from the log")));
             }
             let entry = decode_record(record)?;
-            if Some(entry.log_id) < applied {
-                // A deposed leader's entries, which an installed snapshot has superseded.
-                return Ok(());
-            }
             applied = Some(entry.log_id);
             each(entry)?;
         }

@@ -87,6 +87,43 @@ pub(crate) fn check_state_reaches<D: LogDisk>(
     }
 }
 
+/// Whether `log` belongs to the history of a state whose last applied entry is `applied`: it holds
+/// that entry, or was purged through it.
+///
+/// The state becomes durable independently of the log, so a power loss can leave a log that does
+/// not. It may lack entries that other nodes committed. Or it may still have the entries of a
+/// deposed leader, of a lower or a higher term, which the installation of a snapshot replaced.
+pub(crate) fn continues_state<D: LogDisk>(
+    log: &GroupLog<D>,
+    applied: Option<LogId>,
+) -> io::Result<bool> {
+    let Some(applied) = applied else { return Ok(true) };
+    let index = log_index(applied.index).0;
+    match log.read(index, index + 1, 0).map_err(log_error)?.pop() {
+        Some((_, record)) => Ok(record_log_id(&record)? == applied),
+        None => Ok(log.state().purged.is_some_and(|(purged, _)| purged >= index)),
+    }
+}
+
+/// Empties a log that does not [continue the state](continues_state), so that its next entry is the
+/// one after `applied`. Nothing committed is lost: the state has all entries up to `applied`, and
+/// those that follow a conflicting entry were never committed.
+///
+/// Call it before openraft opens the log. Version 0.10.2 refuses to start with a stale tail of a
+/// lower term, and keeps one of a higher term.
+pub(crate) fn align_with_state<D: LogDisk>(
+    log: &GroupLog<D>,
+    applied: Option<LogId>,
+) -> io::Result<()> {
+    if let Some(id) = applied
+        && !continues_state(log, applied)?
+    {
+        log.truncate_after(None);
+        log.purge(log_index(id.index).0, encode(&id, put_log_id));
+    }
+    Ok(())
+}
+
 impl<Rt, D: LogDisk> LogStore<Rt, D> {
     pub fn new(log: GroupLog<D>, append_bytes_max: usize) -> LogStore<Rt, D> {
         LogStore { log, append_bytes_max, runtime: PhantomData }

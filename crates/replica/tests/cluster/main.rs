@@ -11,6 +11,7 @@ mod messages;
 mod net;
 mod nodes;
 mod snapshots;
+mod stale_tail;
 mod stalls;
 mod state;
 mod suite;

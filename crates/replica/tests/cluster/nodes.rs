@@ -150,6 +150,21 @@ impl Cluster {
 
     /// The same, as a node of the cluster `cluster_id`.
     pub async fn boot_as(&mut self, node: u64, members: Option<Vec<Member>>, cluster_id: &str) {
+        self.boot_with(node, members, cluster_id, Driver::start).await;
+    }
+
+    /// Starts `node` on its disks, but nothing that it adds to its log reaches the device.
+    pub async fn boot_with_stalled_log(&mut self, node: u64) {
+        self.boot_with(node, None, "test", |_| Driver { stop: Arc::default(), thread: None }).await;
+    }
+
+    async fn boot_with(
+        &mut self,
+        node: u64,
+        members: Option<Vec<Member>>,
+        cluster_id: &str,
+        start_driver: fn(Log<MemoryDisk>) -> Driver,
+    ) {
         self.directories += 1;
         let data = DataId(self.directories);
         let disks = self.disks.entry(node).or_insert_with(|| Disks {
@@ -178,7 +193,7 @@ impl Cluster {
             ..LogOptions::default()
         };
         let (log, _) = Log::open(disks.log.clone(), log_options).expect("the log opens");
-        let driver = Driver::start(log.clone());
+        let driver = start_driver(log.clone());
         let runtime = TokioRuntime::shared();
         let net = self.hub.attach(NodeId(node));
         let world = TestWorld { runtime: runtime.clone(), net };
