@@ -14,6 +14,7 @@ use bessemer_model::limits::SECRET_BYTES_MAX;
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
 use bessemer_model::{MessageId, Millis, NotDone, ProjectId, QueueName};
+use bessemer_seam::BoxFuture;
 use bessemer_service::{Denial, ServiceError, Undo};
 use bessemer_wire_core::http::without_zero_fraction;
 use bessemer_wire_core::operation::{Admission, Operation, Resource, Spec, Target};
@@ -87,58 +88,72 @@ impl Names {
     }
 }
 
+/// One route: a function, and the rules under which it runs.
+///
+/// The function is boxed, so that the pipeline and axum are compiled once and not for every route.
+pub(crate) struct Endpoint {
+    door: Door,
+    spec: Spec,
+    run: Box<Run>,
+}
+
+type Run = dyn Fn(Call, Upload) -> BoxFuture<'static, Result<Reply, Refusal>> + Send + Sync;
+
+impl Endpoint {
+    /// Takes `request` through the pipeline, and runs the function if it is admitted.
+    pub async fn serve(
+        &self,
+        names: Result<RawPathParams, RawPathParamsRejection>,
+        request: Request<Body>,
+    ) -> Response {
+        let (Endpoint { door, spec, run }, started) = (self, Instant::now());
+        let drain = &door.pipeline.drain;
+        let admitted = drain.in_time(pin!(door.call(spec, names, request))).await;
+        let result = match admitted.unwrap_or_else(|| Err(overdue(false).into())) {
+            Ok((call, upload)) => {
+                let body_bytes = call.body.len();
+                let is_broad = door.has_broad_token(&call.query, &call.identity);
+                if is_broad {
+                    door.pipeline.auth().broad_webhook(&call.caller);
+                }
+                let changes = spec.admission != Admission::Query;
+                let result = drain.in_time(pin!(run(call, upload))).await;
+                let mut result = result.unwrap_or_else(|| Err(overdue(changes).into()));
+                if is_broad {
+                    let warning = HeaderValue::from_static(BROAD_WEBHOOK_TOKEN);
+                    result = result.map(|reply| reply.with(WARNING, warning));
+                }
+                // The body is held no more.
+                if let Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded))) = result {
+                    let pause = tokio::time::sleep(pause_of_overload(body_bytes));
+                    drain.in_time(pin!(pause)).await;
+                }
+                result
+            }
+            Err(refusal) => Err(refusal),
+        };
+        door.answer(spec.name, started, result)
+    }
+}
+
 impl Door {
-    /// An axum handler that runs `run` under the rules of `spec`.
-    pub fn on<F, Fut>(&self, spec: Spec, run: F) -> impl Handler + use<F, Fut>
+    /// An endpoint that runs `run` under the rules of `spec`.
+    pub fn on<F, Fut>(&self, spec: Spec, run: F) -> Endpoint
     where
-        F: Fn(Call) -> Fut + Clone + Send + Sync + 'static,
+        F: Fn(Call) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
     {
         self.on_upload(spec, move |call, _| run(call))
     }
 
     /// As `on`. If the admission class is `Upload`, the body is left for `run` to stream.
-    pub fn on_upload<F, Fut>(&self, spec: Spec, run: F) -> impl Handler + use<F, Fut>
+    pub fn on_upload<F, Fut>(&self, spec: Spec, run: F) -> Endpoint
     where
-        F: Fn(Call, Upload) -> Fut + Clone + Send + Sync + 'static,
+        F: Fn(Call, Upload) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Reply, Refusal>> + Send + 'static,
     {
-        // The router clones a handler for each request.
-        let route = Arc::new((self.clone(), spec, run));
-        move |names: Result<RawPathParams, RawPathParamsRejection>, request: Request<Body>| {
-            let route = route.clone();
-            Box::pin(async move {
-                let ((door, spec, run), started) = (&*route, Instant::now());
-                let drain = &door.pipeline.drain;
-                let admitted = drain.in_time(pin!(door.call(spec, names, request))).await;
-                let result = match admitted.unwrap_or_else(|| Err(overdue(false).into())) {
-                    Ok((call, upload)) => {
-                        let body_bytes = call.body.len();
-                        let is_broad = door.has_broad_token(&call.query, &call.identity);
-                        if is_broad {
-                            door.pipeline.auth().broad_webhook(&call.caller);
-                        }
-                        let changes = spec.admission != Admission::Query;
-                        let result = drain.in_time(pin!(run(call, upload))).await;
-                        let mut result = result.unwrap_or_else(|| Err(overdue(changes).into()));
-                        if is_broad {
-                            let warning = HeaderValue::from_static(BROAD_WEBHOOK_TOKEN);
-                            result = result.map(|reply| reply.with(WARNING, warning));
-                        }
-                        // The body is held no more.
-                        if let Err(Refusal::Service(ServiceError::NotDone(NotDone::Overloaded))) =
-                            result
-                        {
-                            let pause = tokio::time::sleep(pause_of_overload(body_bytes));
-                            drain.in_time(pin!(pause)).await;
-                        }
-                        result
-                    }
-                    Err(refusal) => Err(refusal),
-                };
-                door.answer(spec.name, started, result)
-            }) as Answer
-        }
+        let run: Box<Run> = Box::new(move |call, upload| Box::pin(run(call, upload)));
+        Endpoint { door: self.clone(), spec, run }
     }
 
     /// The response to `result`, counted.
@@ -254,28 +269,6 @@ impl Door {
         let slot = parts.extensions.get::<Slot>().cloned();
         Ok((Call { context, identity, query, headers, body, names, slot }, Upload::new(unread)))
     }
-}
-
-/// A boxed response to come.
-pub(crate) type Answer = std::pin::Pin<Box<dyn Future<Output = Response> + Send>>;
-
-/// What `Door::on` gives: an axum handler.
-pub(crate) trait Handler:
-    Fn(Result<RawPathParams, RawPathParamsRejection>, Request<Body>) -> Answer
-    + Clone
-    + Send
-    + Sync
-    + 'static
-{
-}
-
-impl<T> Handler for T where
-    T: Fn(Result<RawPathParams, RawPathParamsRejection>, Request<Body>) -> Answer
-        + Clone
-        + Send
-        + Sync
-        + 'static
-{
 }
 
 /// What `Door::refusing` gives.

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::RawPathParams;
+use axum::extract::rejection::RawPathParamsRejection;
 use axum::routing::{MethodFilter, any, get, on};
 use bessemer_service::Service;
 use http::Method;
 
-use crate::call::{Door, Handler, Handler0};
+use crate::call::{Door, Endpoint, Handler0};
 use crate::handlers::task_streams::URL_PREFIX;
 use crate::limits::BodyReader;
 use crate::metrics::DoorMetrics;
@@ -29,7 +31,12 @@ pub(crate) struct RouteTable {
 }
 
 impl RouteTable {
-    pub fn add(&mut self, method: &'static str, path: &str, handler: impl Handler) {
+    pub fn add(&mut self, method: &'static str, path: &str, endpoint: Endpoint) {
+        // The router clones a handler for each request.
+        let endpoint = Arc::new(endpoint);
+        let handler = move |names: Result<RawPathParams, RawPathParamsRejection>, request| {
+            Box::pin(async move { endpoint.serve(names, request).await })
+        };
         let served = if method == ANY {
             any(handler)
         } else {

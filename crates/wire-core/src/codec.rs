@@ -15,7 +15,8 @@ const BUFFER_BYTES: usize = 64;
 /// Messages that are ready together are handed on at so many bytes. Source: tonic's default.
 const READY_BYTES_MAX: usize = 32 << 10;
 
-fn settings() -> BufferSettings {
+/// The buffer sizes for every codec of the native protocol.
+pub fn buffer_settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, READY_BYTES_MAX)
 }
 
@@ -39,7 +40,7 @@ impl<T: Message + 'static, U: Message + Default + 'static> tonic::codec::Codec f
     }
 
     fn decoder(&mut self) -> ProstDecoder<U> {
-        ProstDecoder::new(settings())
+        ProstDecoder::new(buffer_settings())
     }
 }
 
@@ -54,6 +55,6 @@ impl<T: Message, U> Encoder for Codec<T, U> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        settings()
+        self::buffer_settings()
     }
 }

@@ -10,7 +10,7 @@ pub mod json;
 pub mod operation;
 pub mod reflect;
 
-pub use codec::Codec;
+pub use codec::{Codec, buffer_settings};
 /// What every message can do: encode, decode, tell its length.
 pub use prost::Message;
 

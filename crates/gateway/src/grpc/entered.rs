@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{self, Poll, ready};
 
 use bessemer_service::Undo;
-use bessemer_wire_core::operation::Operation;
+use bessemer_wire_core::operation::{Operation, Spec, Target};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, timeout_at};
@@ -27,6 +27,31 @@ use crate::respond::{Refusal, log};
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// A larger request stays counted while it waits, since its decoded form is still in memory.
 const RELEASED_BYTES_MAX: usize = 4 << 10;
+
+/// What the pipeline needs to know of a decoded request.
+pub(super) struct Head<'a> {
+    spec: &'static Spec,
+    target: Target<'a>,
+    idempotency_key: Option<String>,
+    pub is_stale: bool,
+    /// The request's size, if its operation releases that memory before it waits.
+    released_bytes: Option<usize>,
+}
+
+impl Head<'_> {
+    /// Takes the idempotency key out of `request`.
+    pub fn of<O: Operation>(request: &mut O) -> Head<'_> {
+        let spec = const { &O::SPEC };
+        let key = request.idempotency_key().map(std::mem::take);
+        Head {
+            spec,
+            idempotency_key: key.filter(|key| !key.is_empty()),
+            is_stale: request.is_stale(),
+            released_bytes: releases_memory(spec).then(|| request.encoded_len()),
+            target: request.target(),
+        }
+    }
+}
 
 /// What a handler finds beside its request.
 pub(super) struct Entered {
@@ -100,16 +125,15 @@ impl Entered {
     }
 
     /// Authorizes a request, or the first frame of a stream. Its bytes were admitted as they arrived.
-    fn admit<O: Operation>(&self, request: &O) -> Result<Admitted<'_>, Refusal> {
-        let authorized =
-            self.pipeline.authorize(&self.identity, const { &O::SPEC }, request.target())?;
-        Ok(authorized.admit_counted())
+    fn admit(&self, spec: &'static Spec, target: Target<'_>) -> Result<Admitted<'_>, Refusal> {
+        Ok(self.pipeline.authorize(&self.identity, spec, target)?.admit_counted())
     }
 
     /// The pipeline for a stream of requests, whose version was checked before its first frame.
     pub fn open<O: Operation>(&self, first: &O) -> Result<(), Refusal> {
         const { assert!(O::SPEC.streams_requests) };
-        self.admit(first).map(drop).inspect_err(|refusal| self.count_denial(refusal))
+        let admitted = self.admit(const { &O::SPEC }, first.target());
+        admitted.map(drop).inspect_err(|refusal| self.count_denial(refusal))
     }
 
     /// For a stream whose status is in its trailers; other denials are counted with the response.
@@ -119,22 +143,23 @@ impl Entered {
         }
     }
 
-    /// Takes `request` through the pipeline up to its execution.
-    pub async fn start<O: Operation>(&self, request: &mut O) -> Result<Context, Refusal> {
-        let admitted = self.admit(request);
+    /// Takes a request through the pipeline up to its execution.
+    pub async fn start(&self, head: Head<'_>) -> Result<Context, Refusal> {
+        let admitted = self.admit(head.spec, head.target);
         if let Err(refusal) = &admitted {
-            let (spec, target) = (const { &O::SPEC }, request.target());
-            self.pipeline.audit_denial(&self.identity, spec, target, refusal).await;
+            self.pipeline.audit_denial(&self.identity, head.spec, head.target, refusal).await;
         }
         let mut cx = admitted?.check_version().await?;
-        cx.key = request.idempotency_key().map(std::mem::take).filter(|key| !key.is_empty());
-        cx.set_stale(request.is_stale());
+        cx.key = head.idempotency_key;
+        cx.set_stale(head.is_stale);
         cx.response_bytes_max = Some(RESPONSE_BYTES_MAX);
-        if releases_memory(&O::SPEC) && request.encoded_len() <= RELEASED_BYTES_MAX {
-            self.bytes.free(usize::MAX);
-        } else if releases_memory(&O::SPEC) {
-            let bytes = self.bytes.clone();
-            cx.release = Some(Box::new(move || bytes.free(usize::MAX)));
+        match head.released_bytes {
+            None => {}
+            Some(..=RELEASED_BYTES_MAX) => self.bytes.free(usize::MAX),
+            Some(_) => {
+                let bytes = self.bytes.clone();
+                cx.release = Some(Box::new(move || bytes.free(usize::MAX)));
+            }
         }
         Ok(cx)
     }

@@ -28,6 +28,7 @@ mod status;
 mod streamed;
 pub(crate) mod successor;
 mod tunnel;
+mod unary;
 mod upload;
 
 pub(crate) use door::Door;

@@ -44,7 +44,7 @@ pub(crate) const OPEN: [(&str, &str); 4] = [
 
 static RPCS: LazyLock<HashMap<&str, Rpc>> = LazyLock::new(|| {
     macro_rules! unary {
-        ($([$($request:ty,)*])*) => { [$($(rpc::<$request>(serve::unary::<$request>),)*)*] };
+        ($([$($request:ty,)*])*) => { [$($(rpc::<$request>(super::unary::serve::<$request>),)*)*] };
     }
     let streams = [
         rpc::<ProduceRequest>(serve::produce),

@@ -1,6 +1,6 @@
 //! Runs an authenticated call: tonic decodes and encodes, the pipeline and a handler do the rest.
 //!
-//! There is one function for each shape of method.
+//! There is one function for each shape of streaming method. `unary.rs` serves the others.
 
 use std::sync::Arc;
 use std::task::{self, Poll};
@@ -12,25 +12,20 @@ use bessemer_wire_core::operation::{Operation, ServerStreaming};
 use bessemer_wire_core::v1::{ConsumeRequest, ProduceRequest, UploadCodeRequest};
 use futures_util::stream::BoxStream;
 use tonic::body::Body;
-use tonic::metadata::MetadataValue;
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
 
 use super::consume::Consuming;
-use super::entered::{Entered, by};
+use super::entered::{Entered, Head, by};
 use super::keep_alive::KeptAlive;
 use super::produce::Producing;
 use super::{tunnel, upload};
-use crate::handlers::Handler;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
-/// Marks a response that was read without asking the leader, on the client's request.
-const STALE: &str = "bessemer-stale";
-
 /// Serves a call whose request messages have at most the given size.
 pub(super) type Serve = fn(Arc<Entered>, http::Request<Body>, usize) -> Served;
-type Served = BoxFuture<'static, http::Response<Body>>;
+pub(super) type Served = BoxFuture<'static, http::Response<Body>>;
 
 /// The responses of a stream.
 pub(super) type Frames<T> = BoxStream<'static, Result<T, Status>>;
@@ -45,7 +40,7 @@ pub(super) trait StreamHandler: ServerStreaming {
 }
 
 /// A function as the service that tonic calls, once.
-struct Method<F>(Option<F>);
+pub(super) struct Method<F>(pub Option<F>);
 
 impl<T, R, F, Fut> tower_service::Service<Request<T>> for Method<F>
 where
@@ -70,37 +65,12 @@ fn grpc<O: Operation>(bytes_max: usize) -> Grpc<Codec<O::Response, O>> {
 }
 
 /// The result of `work`, unless the call's deadline comes first.
-async fn in_time<T>(
+pub(super) async fn in_time<T>(
     entered: &Entered,
     work: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<Response<T>, Status> {
     let result = by(entered.deadline, work).await.unwrap_or_else(|| Err(entered.deadline_over()));
     result.map(Response::new).map_err(|refusal| entered.status(&refusal))
-}
-
-pub(super) fn unary<O: Handler>(
-    entered: Arc<Entered>,
-    call: http::Request<Body>,
-    bytes_max: usize,
-) -> Served {
-    let run = move |mut request: O| async move {
-        if request.undoes_itself() {
-            entered.undoes_itself();
-        }
-        let is_stale = request.is_stale();
-        let work = async {
-            let cx = entered.start(&mut request).await?;
-            let response = request.handle(&cx).await?;
-            entered.guard(cx.take_undo());
-            Ok(response)
-        };
-        let mut response = in_time(&entered, work).await?;
-        if is_stale {
-            response.metadata_mut().insert(STALE, MetadataValue::from_static("true"));
-        }
-        Ok(response)
-    };
-    Box::pin(async move { grpc::<O>(bytes_max).unary(Method(Some(run)), call).await })
 }
 
 pub(super) fn streamed<O: StreamHandler>(
@@ -110,7 +80,7 @@ pub(super) fn streamed<O: StreamHandler>(
 ) -> Served {
     let run = move |mut request: O| async move {
         let work = async {
-            let cx = entered.start(&mut request).await?;
+            let cx = entered.start(Head::of(&mut request)).await?;
             request.open(cx, entered.clone()).await
         };
         in_time(&entered, work).await

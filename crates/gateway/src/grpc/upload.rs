@@ -6,7 +6,7 @@ use bessemer_wire_core::v1::{PutCodeResponse, UploadCodeRequest};
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
-use super::entered::Entered;
+use super::entered::{Entered, Head};
 use super::status::status;
 use crate::handlers::revisions;
 use crate::respond::Refusal;
@@ -20,7 +20,7 @@ pub(super) async fn upload(
     let UploadCodeRequest { put, package_bytes, mut part } = first;
     let put = put.filter(|put| put.package.is_none());
     let mut put = put.ok_or_else(|| bad("The first message must have put, without a package"))?;
-    let cx = entered.start(&mut put).await?;
+    let cx = entered.start(Head::of(&mut put)).await?;
     let mut spool = revisions::spool(&cx, package_bytes).await?;
     let receiving = async {
         loop {

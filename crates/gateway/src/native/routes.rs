@@ -13,7 +13,7 @@ use http::header::{ACCEPT, CACHE_CONTROL};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{codes, events, invocations, logs};
-use crate::call::{self, Call, Door};
+use crate::call::{Call, Door, Endpoint};
 use crate::handlers::{Handler, backups};
 use crate::handshake::add_webhook;
 use crate::json;
@@ -66,8 +66,8 @@ pub(crate) fn table(pipeline: Arc<Pipeline>) -> (RouteTable, Door) {
     (routes, door)
 }
 
-fn add<O: Routed>(routes: &mut RouteTable, handler: impl call::Handler) {
-    routes.add(O::ROUTE.method, O::ROUTE.path, handler);
+fn add<O: Routed>(routes: &mut RouteTable, endpoint: Endpoint) {
+    routes.add(O::ROUTE.method, O::ROUTE.path, endpoint);
 }
 
 pub(super) async fn serve<O: Handler + Routed<Response: Object>>(
