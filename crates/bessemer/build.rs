@@ -15,10 +15,11 @@ const COMMIT_VARIABLE: &str = "BESSEMER_BUILD_COMMIT";
 
 fn main() {
     watch_sources();
-    println!("cargo:rustc-env=BESSEMER_SHIM={}", build_shim().display());
+    let is_unoptimized = env::var("OPT_LEVEL").is_ok_and(|level| level == "0" || level == "1");
+    println!("cargo:rustc-env=BESSEMER_SHIM={}", build_shim(is_unoptimized).display());
     println!("cargo:rustc-env=BUILD_COMMIT={}", commit());
     println!("cargo:rustc-check-cfg=cfg(unoptimized)");
-    if env::var("OPT_LEVEL").is_ok_and(|level| level == "0" || level == "1") {
+    if is_unoptimized {
         println!("cargo:rustc-cfg=unoptimized");
     }
 }
@@ -38,11 +39,19 @@ fn watch_sources() {
 }
 
 /// The shim is the first process of every task container, whose image may have no C library.
-fn build_shim() -> PathBuf {
+///
+/// The test profile gets one without link-time optimization, which would take most of its build.
+fn build_shim(is_unoptimized: bool) -> PathBuf {
     let given = |name: &str| env::var(name).expect("cargo sets it for a build script");
     let (target, out) = (given("TARGET"), PathBuf::from(given("OUT_DIR")));
-    // `out` is TARGET/PROFILE/build/PACKAGE/out. All profiles, and clippy, share one build.
-    let dir = out.ancestors().nth(4).unwrap_or(&out).join("shim");
+    // `out` is TARGET/PROFILE/build/PACKAGE/out. All optimized profiles share one build, and the
+    // test profile shares another with Clippy.
+    let (name, settings) = match is_unoptimized {
+        true => ("test-shim", ["opt-level=1", "lto='off'"]),
+        false => ("shim", ["codegen-units=1", "lto=true"]),
+    };
+    let dir = out.ancestors().nth(4).unwrap_or(&out).join(name);
+    let settings = ["strip=true", "debug-assertions=false"].into_iter().chain(settings);
     let mut command = Command::new(given("CARGO"));
     // The outer build's flags and wrappers, such as profiling or clippy, do not apply to the shim.
     for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WRAPPER", "RUSTC_WORKSPACE_WRAPPER"] {
@@ -50,15 +59,9 @@ fn build_shim() -> PathBuf {
     }
     command
         .env("RUSTFLAGS", "-Ctarget-feature=+crt-static")
-        .args(["build", "--release", "--locked", "--package", "bessemer-shim", "--bin"])
-        .args(["bessemer-shim", "--config", "profile.release.strip=true"])
-        .args([
-            "--config",
-            "profile.release.lto=true",
-            "--config",
-            "profile.release.codegen-units=1",
-        ])
-        .args(["--config", "profile.release.debug-assertions=false"])
+        .args(["build", "--release", "--locked", "--package", "bessemer-shim"])
+        .args(["--bin", "bessemer-shim"])
+        .args(settings.map(|setting| format!("--config=profile.release.{setting}")))
         .args(["--target", &target, "--target-dir"])
         .arg(&dir);
     assert!(
