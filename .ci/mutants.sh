@@ -58,7 +58,7 @@ build_mutants() {
 # Those that are ignored where nothing is planted.
 test_planted() {
   CARGO_TARGET_DIR=$MUTANTS_TARGET timeout --kill-after=30 1800 cargo test --profile mutants --quiet \
-    --locked -p bessemer-simulator --features mutants --lib --test simulator -- seeds::planted that_lies
+    --locked -p bessemer-simulator --features mutants --test simulator -- seeds::planted that_lies
 }
 
 hunt() { timeout --kill-after=30 10800 "$MUTANTS_TARGET/mutants/mutants" --seeds "$MUTANTS_SEEDS" "$@"; }

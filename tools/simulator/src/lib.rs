@@ -38,7 +38,7 @@ pub mod security;
 pub mod seed;
 pub mod shrink;
 mod signal;
-mod stats;
+pub mod stats;
 pub mod tasks;
 pub mod trace;
 pub mod upgrade;

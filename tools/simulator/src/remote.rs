@@ -23,7 +23,7 @@ use crate::doors::Doors;
 use crate::runtime::{Clock, Life, Sim, Timeout};
 use crate::seed::Rng;
 use crate::tasks;
-use crate::workers::{Runners, Workshop};
+use crate::workers::{Runners, Source, Workshop};
 use crate::workload::Workload;
 
 /// The number by which the judge knows it. No node has it.
@@ -45,10 +45,10 @@ pub async fn run(cluster: Cluster, workload: Arc<Workload>, mut rng: Rng) {
         let line = Line::new(&sim, life, &cluster.doors, rng.below(5) as usize);
         let runtime: SharedRuntime = Arc::new(sim.runtime(life));
         let runner = RunnerId::new("machine");
-        let desks = (0..cluster.settings.groups).map(|group| -> Arc<dyn Dispatcher> {
+        let desks = (0..cluster.settings.groups).map(|group| -> Source {
             let caller = Caller::new(Principal::Runner { pools: None });
             let identity = Identity { name: "machine", caller, functions: None };
-            Arc::new(Remote::new(line.clone(), group, identity))
+            (Arc::new(Remote::new(line.clone(), group, identity)), None)
         });
         let (me, slots) = ((MACHINE, runner, life), (cluster.settings.slots, &shops[..]));
         let seen = (&cluster.doors, &cluster.record);

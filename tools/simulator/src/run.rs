@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bessemer_engine::Engine;
 use bessemer_history::{Check, Report as Judgement, Verdict, judge};
-use bessemer_model::work::grace::DEFAULT_GRACE_MAX;
 use bessemer_model::{BootCount, GroupId, NodeId};
 use bessemer_seam::consensus::Consensus;
 use bessemer_seam::kv::Table;
@@ -470,10 +469,7 @@ async fn work(plan: &Plan, workload: Arc<Workload>, mut rng: Rng, end: &mut End)
     crate::invariants::check(&end.cluster, "after the faults", &mut end.mishaps);
     workload.stop();
     faults::heal(&end.cluster);
-    // A runner that joined below cluster version 6 has a fixed grace, which may outlast a task's
-    // timeout. The tasks of a replaced node wait for all of it.
-    let fixed_grace = Duration::from_millis(if plan.upgrade { DEFAULT_GRACE_MAX.0 } else { 0 });
-    let limit = sim.now() + DRAINED_WITHIN + fixed_grace;
+    let limit = sim.now() + DRAINED_WITHIN;
     // What some faults do again and again has its last time then.
     sim.sleep(Duration::from_secs(2)).await;
     faults::heal(&end.cluster);

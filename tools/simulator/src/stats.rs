@@ -137,37 +137,9 @@ fn check_projects(rows: &dyn KvRead, log: &[Applied], mishaps: &mut Mishaps) -> 
 
 /// Every message that came in is still there or has left in one counted way. The workload clears no
 /// queue.
-fn agrees(queue: &QueueStats, posted: u64, repeats: u64) -> bool {
+pub fn agrees(queue: &QueueStats, posted: u64, repeats: u64) -> bool {
     let Activity { acked, expired, dead_lettered, redelivered, .. } = queue.activity;
     queue.total == queue.size() + acked + expired + dead_lettered
         && queue.activity.posted == posted
         && redelivered <= repeats
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_count_that_is_off_by_one_is_found() {
-        let queue = |posted, acked, redelivered| QueueStats {
-            name: QueueName::new("q"),
-            settings: Default::default(),
-            ready: 1,
-            reserved: 1,
-            delayed: 0,
-            buried: 0,
-            failed: 0,
-            total: 5,
-            oldest_age: None,
-            activity: Activity { posted, acked, redelivered, ..Activity::default() },
-            deduplicated: 0,
-            posted_per_minute: 0,
-            acked_per_minute: 0,
-        };
-        assert!(agrees(&queue(5, 3, 2), 5, 2));
-        for wrong in [queue(6, 3, 2), queue(5, 4, 2), queue(5, 2, 2), queue(5, 3, 3)] {
-            assert!(!agrees(&wrong, 5, 2), "{wrong:?}");
-        }
-    }
 }

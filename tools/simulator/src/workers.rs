@@ -92,6 +92,8 @@ pub struct Workers {
     pub record: Record,
     pub shop: Workshop,
     pub instances: Pool,
+    /// The replica of a runner on a node.
+    pub replica: Option<Arc<Replica<SimWorld>>>,
 }
 
 impl Backend for Workers {
@@ -204,8 +206,9 @@ impl Backend for Workers {
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         // A runner leaves before the end of its drain if its node's replica fails meanwhile.
+        let has_failed = self.replica.as_ref().is_some_and(|replica| replica.failure().is_some());
         let mut shop = self.shop.lock();
-        shop.is_stopping |= shop.is_draining;
+        shop.is_stopping |= shop.is_draining && has_failed;
         Box::pin(async {
             self.instances.close();
             let runs = |worker: &Arc<Worker>| worker.lock().finish.is_none();
@@ -485,6 +488,9 @@ impl Place for Attempt {
 
 const DRAIN_ON_STOP: Duration = Duration::from_secs(2);
 
+/// A runner's dispatcher, and the replica behind it if both are on the same node.
+pub type Source = (Arc<dyn Dispatcher>, Option<Arc<Replica<SimWorld>>>);
+
 /// The runners beside a node's replicas: one of each group.
 pub struct Runners(Vec<(Signal, <Oneshot as openraft_rt::Oneshot>::Receiver<()>)>);
 
@@ -498,8 +504,9 @@ impl Runners {
         seen: (&Doors, &Record),
     ) -> Runners {
         let me = Consensus::status(&*node.replicas()[0]).me;
-        let desk = |replica: &Arc<Replica<SimWorld>>| -> Arc<dyn Dispatcher> {
-            Arc::new(Desk::new(replica.clone(), runtime.clone(), node.service().keyring().clone()))
+        let desk = |replica: &Arc<Replica<SimWorld>>| -> Source {
+            let keyring = node.service().keyring().clone();
+            (Arc::new(Desk::new(replica.clone(), runtime.clone(), keyring)), Some(replica.clone()))
         };
         let desks =
             if slots == 0 { Vec::new() } else { node.replicas().iter().map(desk).collect() };
@@ -511,12 +518,12 @@ impl Runners {
         runtime: &SharedRuntime,
         (me, runner, life): (NodeId, RunnerId, Life),
         (slots, shops): (u32, &[Workshop]),
-        desks: Vec<Arc<dyn Dispatcher>>,
+        desks: Vec<Source>,
         (doors, record): (&Doors, &Record),
     ) -> Runners {
         record.egress.start(me, life);
         let pool = if runner.is_of_node() { tasks::pool() } else { tasks::machine_pool() };
-        let start = |(group, desk): (usize, Arc<dyn Dispatcher>)| {
+        let start = |(group, (desk, replica)): (usize, Source)| {
             let boot = runtime.random();
             // Half of the runners drain before they stop.
             let drains = boot.is_multiple_of(2);
@@ -537,6 +544,7 @@ impl Runners {
                 record: record.clone(),
                 shop: shops[group].clone(),
                 instances: record.warm.add_pool(life, me),
+                replica,
             };
             let (stop, (ended, end)) = (Signal::default(), Oneshot::channel());
             let (runs, stopped, shop) = (runtime.clone(), stop.clone(), shops[group].clone());

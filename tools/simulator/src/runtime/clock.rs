@@ -3,7 +3,7 @@
 //! Invariants: local time never goes back; wall time may jump, and only by `jump_wall`.
 
 /// Virtual time starts one day in, so that subtracting a timeout from an instant never underflows.
-pub(crate) const START_NS: u64 = 86_400 * 1_000_000_000;
+pub const START_NS: u64 = 86_400 * 1_000_000_000;
 /// Wall time at the start of every simulation: 2026-01-01 00:00 UTC.
 const WALL_START_MS: u64 = 1_767_225_600_000;
 const MILLION: i64 = 1_000_000;
@@ -43,7 +43,7 @@ impl Clock {
     }
 
     /// Local monotonic time when true time is `now_ns`.
-    pub(crate) fn local_ns(&self, now_ns: u64) -> u64 {
+    pub fn local_ns(&self, now_ns: u64) -> u64 {
         let passed_ns = now_ns - self.true_ns;
         // For some hours without the wide division, which is slow.
         let passed_ns = match passed_ns.checked_mul(self.rate as u64) {
@@ -54,7 +54,7 @@ impl Clock {
     }
 
     /// The first true time at which local time is `local_ns` or later.
-    pub(crate) fn true_ns(&self, local_ns: u64) -> u64 {
+    pub fn true_ns(&self, local_ns: u64) -> u64 {
         let left_ns = local_ns.saturating_sub(self.local_ns);
         let left_ns = match left_ns.checked_mul(MILLION as u64) {
             Some(millionths) => millionths.div_ceil(self.rate as u64),
@@ -66,65 +66,26 @@ impl Clock {
         self.true_ns.saturating_add(left_ns)
     }
 
-    pub(crate) fn wall_ms(&self, now_ns: u64) -> u64 {
+    pub fn wall_ms(&self, now_ns: u64) -> u64 {
         let since_boot_ms = (self.local_ns(now_ns) - self.boot_ns) / 1_000_000;
         (WALL_START_MS + since_boot_ms).saturating_add_signed(self.wall_ahead_ms)
     }
 
     /// From now on the clock gains `drift_ppm` millionths.
-    pub(crate) fn set_drift(&mut self, now_ns: u64, drift_ppm: i64) {
+    pub fn set_drift(&mut self, now_ns: u64, drift_ppm: i64) {
         assert!(drift_ppm.abs() <= MILLION / 10, "a clock off by more than 10 % is no clock");
         self.local_ns = self.local_ns(now_ns);
         self.true_ns = now_ns;
         self.rate = MILLION + drift_ppm;
     }
 
-    pub(crate) fn jump_wall(&mut self, by_ms: i64) {
+    pub fn jump_wall(&mut self, by_ms: i64) {
         self.wall_ahead_ms += by_ms;
     }
 
     /// Sets the wall clock right, as a time server would.
-    pub(crate) fn set_wall(&mut self, now_ns: u64) {
+    pub fn set_wall(&mut self, now_ns: u64) {
         let right_ms = WALL_START_MS + (now_ns - START_NS) / 1_000_000;
         self.wall_ahead_ms += right_ms as i64 - self.wall_ms(now_ns) as i64;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_deadline_is_never_reached_early_whatever_the_rate() {
-        for drift in [-90_000, -333, -1, 0, 1, 777, 90_000] {
-            let clock = Clock::new(5, drift, 0);
-            for wait in [1, 999, 1_000_000, 123_456_789] {
-                let deadline = clock.local_ns(START_NS + 17) + wait;
-                let at = clock.true_ns(deadline);
-                assert!(clock.local_ns(at) >= deadline, "{drift} {wait}");
-                assert!(clock.local_ns(at - 2) < deadline, "{drift} {wait}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_new_rate_leaves_the_present_where_it_was() {
-        let mut clock = Clock::new(0, 50_000, 0);
-        let now = START_NS + 1_000_000_000;
-        let before = clock.local_ns(now);
-        clock.set_drift(now, -50_000);
-        assert_eq!(clock.local_ns(now), before);
-        assert_eq!(clock.local_ns(now + 1_000_000), before + 950_000);
-    }
-
-    #[test]
-    fn a_jump_moves_the_wall_alone_and_is_set_right() {
-        let mut clock = Clock::new(9, 0, 0);
-        let now = START_NS + 5_000_000_000;
-        let (local, wall) = (clock.local_ns(now), clock.wall_ms(now));
-        clock.jump_wall(-3_000);
-        assert_eq!((clock.local_ns(now), clock.wall_ms(now)), (local, wall - 3_000));
-        clock.set_wall(now);
-        assert_eq!(clock.wall_ms(now), wall);
     }
 }

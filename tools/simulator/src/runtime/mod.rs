@@ -6,7 +6,7 @@
 //! Invariants: time passes only when a task was polled or nothing is ready; the order of ready
 //!   tasks is chance from the seed; nothing of a life runs after its death.
 
-mod clock;
+pub mod clock;
 mod executor;
 mod instant;
 mod join;

@@ -21,5 +21,6 @@ mod seeds;
 mod slots;
 mod slow_links;
 mod streams;
+mod unit;
 mod warm_instances;
 mod worker_placement;
