@@ -411,11 +411,11 @@ class Format6Test(SampleTest):
     def test_the_data_is_intact(self) -> None:
         self.check_data()
 
-    @pytest.mark.nightly("long-python")
+    @pytest.mark.slow
     def test_the_backup_is_intact(self) -> None:
         self.check_backup("data.backup")
 
-    @pytest.mark.nightly("long-python")
+    @pytest.mark.slow
     def test_the_encrypted_backup_is_intact(self) -> None:
         self.check_encrypted_backup()
 

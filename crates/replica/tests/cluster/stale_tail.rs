@@ -108,7 +108,7 @@ async fn recovers(term: Term, overhang: i64) {
     cluster.converge().await;
 }
 
-/// The last entry that `bessemer recover` would apply on the stopped follower.
+/// The last entry that `bessemer cluster recover` would apply on the stopped follower.
 fn recoverable(cluster: &Cluster) -> LogIndex {
     let disks = &cluster.disks[&FOLLOWER];
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };

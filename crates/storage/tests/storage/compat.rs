@@ -22,7 +22,7 @@ const NODE: NodeId = NodeId(1);
 /// What precedes the batch in a Raft entry: see `entry/batch` in `raft-records.txt`.
 const ENTRY_HEADER_BYTES: usize = 26;
 /// The kinds of rows since format 1 whose keys do not start with a letter. `rows.txt` has one name
-/// for all of them, so they are taken from the list in `crates/engine/src/tables/mod.rs`.
+/// for all of them, so they are taken from the list in `crates/engine/src/tables/prefixes.rs`.
 const SYMBOL_KINDS: [(Table, &str); 2] = [
     (Table::Row, "! !c !k !p !r !u # $ % & ( ) * *s *t + - ; < = > ? @ [ ] ^ _ { } ~"),
     (Table::Index, "! % * @ [ ] } ~f ~u"),

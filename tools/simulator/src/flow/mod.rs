@@ -314,7 +314,7 @@ fn leftovers(rows: MemoryKv, group: usize) -> Result<Vec<String>, Fault> {
     for (time, has_expired) in periods {
         pass_time(&rows, group, time);
         for (table, key, _) in rows.dump() {
-            // The prefixes are those of `crates/engine/src/tables/mod.rs`.
+            // The prefixes are those of `crates/engine/src/tables/prefixes.rs`.
             let is_left = match (table, &key[..]) {
                 (Table::Row, [b'K' | b'R' | b'=', ..])
                 | (Table::Index, [b'B' | b'N' | b'~', ..]) => true,
