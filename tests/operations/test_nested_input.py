@@ -10,7 +10,6 @@ import json
 from urllib.parse import urlencode
 
 import grpc
-
 import sqs_support
 from package_build_support import BuildTest
 from testkit import ClusterTest, Node, ProjectTest, wait_until
