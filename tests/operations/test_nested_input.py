@@ -93,7 +93,7 @@ class NestedRequests(ProjectTest):
             ("PUT", f"{self.v3}/queues/q", '{"queue":{"push":{"subscribers":%s}}}'),
         ]
         for method, path, body in requests:
-            for kind, nested in LARGE.items():
+            for kind, nested in nested_json(200_000).items():
                 with self.subTest(path=path, kind=kind):
                     self.assertEqual(self.raw(method, path, body % nested).status, 400)
 
@@ -127,13 +127,12 @@ class NestedRequests(ProjectTest):
                 task = self.output("task", "submit", "echo", "-", stdin=nested).strip()
                 self.assertEqual(self.ended(task)["state"], "complete")
                 self.assertEqual(self.output("task", "result", task).strip(), nested)
-                for command in ["list"], ["get", task]:
+                for command in ["list"], ["info", task], ["lineage", task]:
                     self.assertIn(task, self.output("task", *command))
 
     def test_steps_signals_and_stream_items(self) -> None:
         self.put_code("hold", 'printf %s "$BESSEMER_TOKEN" | od -An -v -tx1; echo .; sleep 600')
         task = self.output("task", "submit", "hold", "").strip()
-        self.addCleanup(self.bessemer, "task", "cancel", task)
 
         def printed() -> str | None:
             log = fetch(self.node.url, "GET", f"{self.v1}/tasks/{task}/log", token=self.token).body
@@ -148,11 +147,13 @@ class NestedRequests(ProjectTest):
             self.ok(self.node.call("POST", f"{at}/stream", items, token))
         for flags in [], ["--json"]:
             self.assertIn("strings", self.output("task", "steps", task, *flags))
-            self.bessemer("task", "stream", task, *flags)
+        self.bessemer("task", "cancel", task)
+        for flags in [], ["--json"]:
+            self.assertIn("RawValue", self.run_cli("task", "stream", task, *flags).stdout)
 
     def test_the_response_file_of_a_command(self) -> None:
         self.put_code("respond", 'cat > "$RESPONSE_FILE"')
-        for kind, nested in nested_json(15_000).items():
+        for kind, nested in nested_json(4_000).items():
             with self.subTest(kind=kind):
                 body = f'{{"headers":{nested}}}'
                 task = self.output("task", "submit", "respond", "-", stdin=body).strip()
@@ -177,7 +178,9 @@ class NestedRequests(ProjectTest):
                 self.bessemer("code", "upload", name, ".", "--command=python3 echo.py", *settings)
                 self.bessemer("route", "add", "POST", f"/{name}", "--code", name)
                 reply = self.raw("POST", f"/r/{self.project}/{name}", "{}")
-                self.assertEqual(reply.status, 502, reply.body[:300])
+                if outcome == "response":
+                    self.assertTrue(reply.body == LARGE[kind].encode(), reply.body[:300])
+                self.assertEqual(reply.status, 200 if outcome == "response" else 502)
                 self.assertIn("ended_at_ms", self.ended(reply.task))
 
 

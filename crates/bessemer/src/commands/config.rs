@@ -96,7 +96,8 @@ fn print_valid(warnings: &[String], layers: &LayersArgs) {
 
 /// A file that cannot be read counts as a node's, whose loading reports why.
 fn is_of_runner(file: &Path) -> bool {
-    let keys = crate::text::read_file(file).ok().and_then(|text| text.parse().ok());
+    let keys =
+        crate::text::read_file(file).ok().and_then(|text| crate::toml_text::parse(&text).ok());
     keys.is_some_and(|keys| config::is_of_runner(&keys))
 }
 

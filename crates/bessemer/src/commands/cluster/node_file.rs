@@ -60,7 +60,7 @@ pub fn compare(inventory: &Inventory, node: &Node) -> anyhow::Result<Comparison>
     let changed = differing_keys(&found, &wanted)?;
     let text = crate::text::read_file(&path)?;
     let edited = match text.lines().find_map(|line| line.strip_prefix(CHECKSUM)) {
-        Some(sum) if sum.trim() == checksum(text.parse()?)? => Vec::new(),
+        Some(sum) if sum.trim() == checksum(crate::toml_text::parse(&text)?)? => Vec::new(),
         Some(_) => changed.clone(),
         // Written by 0.2.0, which had no `[settings]`.
         None => {
