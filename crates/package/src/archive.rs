@@ -224,7 +224,7 @@ fn unsupported(method: CompressionMethod) -> Option<String> {
         (M::IMPLODE, "Implode"),
     ];
     let known = names.iter().find(|(known, _)| *known == method);
-    Some(known.map_or_else(|| method.to_string(), |(_, name)| (*name).to_owned()))
+    Some(known.map_or_else(|| format!("{method:?}"), |(_, name)| (*name).to_owned()))
 }
 
 #[cfg(test)]

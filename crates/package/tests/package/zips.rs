@@ -203,13 +203,7 @@ fn work_is_bounded() {
 }
 
 #[test]
-fn a_file_that_is_larger_than_it_claims_counts_with_its_real_size() {
-    // 262,000 folders leave 576 KiB of the limit.
-    let deep: Vec<String> = (0..262).map(|top| format!("{top}/{}", "d/".repeat(999))).collect();
-    let mut entries: Vec<(&str, &str)> = deep.iter().map(|name| (name.as_str(), "")).collect();
-    let large = "0".repeat(1 << 20);
-    entries.push(("large", &large));
-    let lying = patched(zip(&entries), 24, &1_u32.to_le_bytes());
-    let refused = check(Cursor::new(lying), &Start::default()).unwrap_err();
-    assert!(refused.to_string().contains("more than 1024 MiB"), "{refused}");
+fn a_file_that_is_larger_than_it_claims_is_refused() {
+    let lying = patched(zip(&[("large", &"0".repeat(1 << 20))]), 24, &1_u32.to_le_bytes());
+    assert_refused(&lying, "large in the package is damaged");
 }

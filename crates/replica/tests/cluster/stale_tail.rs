@@ -4,6 +4,7 @@
 use bessemer_log::{Log, LogOptions};
 use bessemer_model::{GroupId, LogIndex, NodeId};
 use bessemer_replica::{LogStore, ReplicaOptions, reseed};
+use bessemer_seam::consensus::{Consensus, MembershipChange};
 use bessemer_seam::state_store::StateStore;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
@@ -29,12 +30,13 @@ fn short_log(options: &mut ReplicaOptions) {
     options.log_bytes_keep = 1_000;
 }
 
-/// Transfers the leadership, which raises the term. Returns the new leader.
+/// Transfers the leadership between nodes 1 and 2, which raises the term. Returns the new leader.
 async fn next_leader(cluster: &Cluster) -> u64 {
     let old = cluster.leader().await;
-    cluster.replica(old).step_down(6 * PATIENCE).await;
-    let new = cluster.leader().await;
-    assert_ne!(new, old);
+    let new = 3 - old;
+    let transfer = MembershipChange::Transfer { to: NodeId(new) };
+    cluster.replica(old).change_membership(transfer, 6 * PATIENCE).await.unwrap();
+    assert_eq!(cluster.leader().await, new);
     cluster.converge().await;
     new
 }
