@@ -404,18 +404,14 @@ class Format5Test(SampleTest):
 
 @pytest.mark.slow
 class Format6Test(SampleTest):
-    """CI opens only the data directory, because each source takes as long."""
-
     version = 6
 
     def test_the_data_is_intact(self) -> None:
         self.check_data()
 
-    @pytest.mark.slow
     def test_the_backup_is_intact(self) -> None:
         self.check_backup("data.backup")
 
-    @pytest.mark.slow
     def test_the_encrypted_backup_is_intact(self) -> None:
         self.check_encrypted_backup()
 

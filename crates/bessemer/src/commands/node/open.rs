@@ -92,6 +92,13 @@ pub fn open_states(config: &NodeConfig, files: Budget) -> anyhow::Result<Vec<Roc
 /// The lowest cluster version in the data directory, if this release does not serve it. The node
 /// may be running, so nothing is claimed or changed.
 pub fn unserved_version(config: &NodeConfig) -> std::io::Result<Option<ClusterVersion>> {
+    // A running node can delete a file, for example in a compaction, after the read has listed it.
+    const READS_MAX: usize = 5;
+    let read = || read_unserved_version(config);
+    (1..READS_MAX).find_map(|_| read().ok()).map_or_else(read, Ok)
+}
+
+fn read_unserved_version(config: &NodeConfig) -> std::io::Result<Option<ClusterVersion>> {
     let (mut versions, log) = (Vec::new(), config.data_dir.join(LOG_DIR));
     for group in 0..config.groups {
         let state = RocksStore::peek(&config.data_dir.join(state_dir(group)))?;
