@@ -21,7 +21,7 @@ pub const READY_WINDOWS_MAX: usize = 1 << 14;
 /// The front of one index.
 #[derive(Debug)]
 pub struct Window<T> {
-    items: BTreeSet<T>,
+    pub items: BTreeSet<T>,
     /// Keys from here on are not known; `None` when all are.
     pub horizon: Option<T>,
 }
@@ -70,10 +70,6 @@ impl<T: Ord + Clone> Window<T> {
     pub fn remove(&mut self, item: &T) {
         self.items.remove(item);
     }
-
-    pub fn len(&self) -> usize {
-        self.items.len()
-    }
 }
 
 /// The windows of the indexes that were used last. `K` names an index.
@@ -107,9 +103,9 @@ impl<K: Ord + Copy, T: Ord + Clone> Windows<K, T> {
     /// Applies `change` to the window of `store` if there is one.
     pub fn with(&mut self, store: K, change: impl FnOnce(&mut Window<T>)) {
         let Some(used) = self.windows.get_mut(&store) else { return };
-        let before = used.window.len();
+        let before = used.window.items.len();
         change(&mut used.window);
-        self.items = self.items - before + used.window.len();
+        self.items = self.items - before + used.window.items.len();
         if let Some(touched) = &mut self.touched {
             touched.insert(store);
         }
@@ -149,7 +145,7 @@ impl<K: Ord + Copy, T: Ord + Clone> Windows<K, T> {
     pub fn forget(&mut self, store: K) {
         if let Some(used) = self.windows.remove(&store) {
             self.order.remove(&used.last_use);
-            self.items -= used.window.len();
+            self.items -= used.window.items.len();
         }
     }
 

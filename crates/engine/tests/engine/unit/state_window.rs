@@ -13,7 +13,7 @@ fn a_full_window_gives_up_its_far_end() {
     }
     assert_eq!(window.horizon, Some(WINDOW_ITEMS_MAX as u64));
     window.put(u64::MAX);
-    assert_eq!(window.len(), WINDOW_ITEMS_MAX);
+    assert_eq!(window.items.len(), WINDOW_ITEMS_MAX);
     for item in 0..WINDOW_ITEMS_MAX as u64 {
         assert_eq!(window.first(), Ok(Some(&item)));
         window.remove(&item);
