@@ -230,7 +230,7 @@ class Run:
 class Differential(BeanstalkdTest):
     maxDiff = None
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_random_commands_get_the_replies_of_beanstalkd(self):
         for seed in seeds():
             with self.subTest(seed=seed):

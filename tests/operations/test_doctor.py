@@ -146,7 +146,7 @@ class DoctorTest(GeneratingTest):
         self.assertRegex(report.of("data"), "^failure: .*belongs to node 1, not to node 2")
         self.assertEqual(self.files(data), before)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-operations")
     def test_a_node_that_lost_its_disk_is_to_be_replaced(self):
         self.start_cluster()
         leader = self.leader()

@@ -93,6 +93,7 @@ class LeaseTest(ClusterTest):
         task = self.ok(self.nodes[0].call("GET", f"/v1/projects/p/tasks/{self.task}"))
         return task.get("attempts", [])
 
+    @pytest.mark.nightly("long-operations")
     def test_a_task_that_loses_its_lease_says_why(self):
         runner, others = self.start_task()
         wait_until("the log says why", 60, lambda: "runner's lease expired" in runner.log(), 0.2)

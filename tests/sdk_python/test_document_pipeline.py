@@ -35,6 +35,7 @@ CREATE TRIGGER record AFTER INSERT OR UPDATE ON documents FOR EACH ROW EXECUTE F
 PARTS, HELD = 6, 3
 
 
+@pytest.mark.nightly("long-sdks")
 def test_its_own_tests_pass_without_a_cluster():
     environment = {"PYTHONPATH": str(ROOT / "sdk/python/src"), "BESSEMER_URL": "http://127.0.0.1:1"}
     plugins = ["--disable-plugin-autoload", "-pbessemer.pytest_plugin", "-pno:cacheprovider"]

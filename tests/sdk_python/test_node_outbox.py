@@ -169,7 +169,7 @@ class NodeOutbox(WorkerTest):
         self.assertEqual(self.attention(), [])
         self.assertEqual(len(self.ok(self.call("GET", f"{self.v1}/tasks"))["tasks"]), 1)
 
-    @pytest.mark.slow
+    @pytest.mark.nightly("long-celery")
     def test_each_sdk_sends_the_rows_of_the_other(self) -> None:
         self.put_code("echo", "true", pool="none")
         self.put_code("collect", "true")

@@ -150,6 +150,7 @@ class DevTest(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertIn("AssertionError: as intended", done.stdout)
 
+    @pytest.mark.nightly("long-operations")
     def test_serial_tests_run_alone_and_not_in_the_quick_tier(self):
         self.write(
             "test_two.py",
@@ -162,6 +163,7 @@ class DevTest(unittest.TestCase):
         self.assertIn("= 4 passed in", self.shell(f"{PYTEST} -n 2 .").stdout)
         self.assertIn("= 1 passed, 3 deselected", self.shell(f"{PYTEST} --quick .").stdout)
 
+    @pytest.mark.nightly("long-operations")
     def test_docker_tests_exclude_each_other_but_run_beside_the_rest(self):
         self.write(
             "test_host.py",

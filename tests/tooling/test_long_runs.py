@@ -194,6 +194,7 @@ class LongRunsTest(unittest.TestCase):
             with self.subTest(names):
                 self.assertEqual(self.shell(f"{stub} main deploy-test {names}"), expected)
 
+    @pytest.mark.nightly("long-operations")
     def test_every_step_and_benchmark_loads(self):
         lines = sorted(set(self.shell(DRY_RUN)))
         self.assertNotIn("unbound variable", self.stderr)
