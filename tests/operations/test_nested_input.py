@@ -213,3 +213,6 @@ class NestedFiles(BuildTest):
     def test_patterns(self) -> None:
         self.manifest()
         self.refuses(".bessemerignore", {"braces": "{a," * DEEP + "}" * DEEP}, "deploy")
+        self.manifest(language="node")
+        self.write({"package.json": json.dumps({"workspaces": ["a/" * DEEP + "b"]})})
+        self.bessemer("deploy", "--dry-run")

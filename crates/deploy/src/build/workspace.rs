@@ -111,6 +111,11 @@ fn strings(list: &Value) -> impl Iterator<Item = String> {
 
 /// The directories that match the components of a glob pattern.
 fn expand(dir: &Path, parts: &[&str]) -> Vec<PathBuf> {
+    // No real workspace has so many components, and each takes a frame of the stack.
+    const PARTS_MAX: usize = 128;
+    if parts.len() > PARTS_MAX {
+        return Vec::new();
+    }
     let [part, rest @ ..] = parts else { return Vec::from_iter(dir.canonicalize().ok()) };
     let Some(glob) = Glob::new(part).ok().filter(|_| part.contains(['*', '?', '[', '{'])) else {
         return expand(&dir.join(part), rest);
