@@ -327,7 +327,7 @@ version() {
 simulated_code() {
   (cd "$ROOT" && {
     git ls-files --cached --others --exclude-standard |
-      grep -E '^(crates|tools)/(model|seam|engine|placement|timetable|duties|log|replica|runner|service|node|history|simulator)/src/' |
+      grep -E '^(crates|tools)/(model|seam|engine|placement|timetable|json-text|duties|log|replica|runner|service|node|history|simulator)/src/' |
       grep -vE '_tests\.rs$|^crates/runner/src/(process|containers)/|^tools/simulator/src/bin/mutants\.rs$' |
       xargs -d '\n' sha256sum
     cargo tree --locked -p bessemer-simulator -e normal --prefix none --format '{p}' | sed 's/ (.*//' | sort -u

@@ -9,7 +9,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
@@ -68,8 +67,8 @@ impl Item {
     }
 
     /// Reads an entry of a batch event, and returns its task's variables too.
-    fn of_entry(entry: &RawValue) -> (Item, Value) {
-        let mut entry = match serde_json::from_str::<serde_json::Map<_, _>>(entry.get()) {
+    fn of_entry(entry: &str) -> (Item, Value) {
+        let mut entry = match serde_json::from_str::<serde_json::Map<_, _>>(entry) {
             Ok(fields) => Value::Object(fields),
             Err(error) => {
                 let input = Err(format!("the item cannot be read: {error}"));
@@ -154,9 +153,8 @@ pub(super) async fn run_tasks(
 ) -> Outcome {
     // Parsing all entries at once would fail for all if one is nested too deeply, or has a number
     // or an escape that Rust cannot represent.
-    let entries: Vec<&RawValue> = serde_json::from_slice(&body).map_err(|error| {
-        Failure::plain("InvalidEvent", format!("The event of a batch is not a JSON list: {error}"))
-    })?;
+    let entries = bessemer_json_text::items(&body)
+        .ok_or_else(|| Failure::plain("InvalidEvent", "The event of a batch is not a JSON list"))?;
     let (items, variables): (Vec<_>, Vec<_>) = entries.into_iter().map(Item::of_entry).unzip();
     drop(body);
     let outcomes = call(attempt, function, None, items).await?;

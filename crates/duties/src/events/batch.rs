@@ -14,7 +14,6 @@ use bessemer_model::units::ByteSize;
 use bessemer_model::work::batch::{BATCH_RESPONSE_BYTES_MAX, BATCH_VARIABLE};
 use bessemer_model::work::{Cause, End, HANDLER_ERROR, Job, Ran, RetryHint, TaskResult, Took};
 use bessemer_seam::retry_hint;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 const EXAMPLE: &str = r#"[{"result":1},{"error":{"errorType":"E","errorMessage":"why"}}]"#;
@@ -44,7 +43,7 @@ fn put_item(event: &mut Vec<u8>, attempt: u32, job: &mut Job) {
     let text = str::from_utf8(&job.payload).map(|text| text.trim_start_matches('\u{feff}'));
     let (key, value) = match text {
         Ok("") => ("event", "{}".to_owned()),
-        Ok(json) if serde_json::from_str::<&RawValue>(json).is_ok() => ("event", json.to_owned()),
+        Ok(json) if bessemer_json_text::is_valid(json) => ("event", json.to_owned()),
         Ok(text) => ("event", json!(text).to_string()),
         Err(_) => ("event_base64", json!(STANDARD.encode(&job.payload)).to_string()),
     };
@@ -52,14 +51,15 @@ fn put_item(event: &mut Vec<u8>, attempt: u32, job: &mut Job) {
     event.extend(format!(r#"{{"id":"{id}","variables":{variables},"{key}":{value}}}"#).bytes());
 }
 
-type Entry<'a> = BTreeMap<&'a str, &'a RawValue>;
+type Entry<'a> = BTreeMap<String, &'a str>;
 
 /// Splits the response of a complete call of `size` tasks into `TaskResult::items`. If that is
 /// impossible, the whole call fails.
 pub(super) fn split(ran: &mut Ran, size: usize) {
     let body = ran.result.take().map(|result| result.body).unwrap_or_default();
-    let entries = serde_json::from_slice::<Vec<Entry<'_>>>(&body).ok();
-    let items: Option<Vec<Ran>> = entries.and_then(|entries| entries.iter().map(item).collect());
+    let read = |entry| item(&Entry::from_iter(bessemer_json_text::members(entry)?));
+    let entries = bessemer_json_text::items(&body);
+    let items: Option<Vec<Ran>> = entries.and_then(|all| all.into_iter().map(read).collect());
     let (why, cause) = match items {
         Some(items) if items.len() == size => {
             ran.result = Some(Box::new(TaskResult { items, ..TaskResult::default() }));
@@ -92,7 +92,7 @@ fn item(entry: &Entry<'_>) -> Option<Ran> {
             ..ran
         }
     };
-    if let Some(result) = entry.get("result").map(|result| result.get().as_bytes()) {
+    if let Some(result) = entry.get("result").map(|result| result.as_bytes()) {
         if result.len() > RESULT_BYTES_MAX {
             let (bytes, max) = (result.len(), ByteSize(RESULT_BYTES_MAX as u64));
             let why = format!(
@@ -104,8 +104,8 @@ fn item(entry: &Entry<'_>) -> Option<Ran> {
         let complete = Ran { end: End::Complete, cause: None, ..failure("", Cause::Raised, None) };
         return Some(with_body(complete, result, ""));
     }
-    let text = |key| serde_json::from_str::<String>(entry.get(key)?.get()).ok();
-    let (error, document) = (text("error")?, entry.get("document")?.get().as_bytes());
+    let text = |key: &str| serde_json::from_str::<String>(entry.get(key)?).ok();
+    let (error, document) = (text("error")?, entry.get("document")?.as_bytes());
     let cause = text("cause").as_deref().and_then(Cause::of_handler);
     let retry = text("retry").as_deref().and_then(retry_hint::parse);
     let ran = failure(
@@ -156,6 +156,17 @@ mod tests {
         assert_eq!(items[3]["id"], TaskId(4).to_string());
         assert_eq!(items[3]["variables"]["TASK_ATTEMPT"], "3");
         assert_eq!(first.program.env, [(BATCH_VARIABLE.into(), "4".into())]);
+    }
+
+    #[test]
+    fn the_reserved_key_of_serde_json_is_an_ordinary_key() {
+        let value = r#"{"$serde_json::private::RawValue":"1"}"#;
+        let mut job = Job::new(TaskId(1), CodeName::new("f"), Program::default(), Millis(1));
+        job.payload = value.into();
+        merge(&mut job, 1, Vec::new());
+        assert!(job.payload.ends_with(format!(r#""event":{value}}}]"#).as_bytes()));
+        let ran = split_of(&format!(r#"[{{"result":{value}}}]"#), 1);
+        assert_eq!(ran.items()[0].result.as_ref().unwrap().body, value.as_bytes());
     }
 
     #[test]

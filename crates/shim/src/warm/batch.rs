@@ -4,7 +4,7 @@
 //! response (`crates/duties/src/events/batch.rs`), and explains an invalid one.
 //! Invariant: nothing but its results leaves the guard unmasked.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{error, retry};
@@ -16,19 +16,12 @@ pub(super) const RESULTS_PER_RESPONSE: usize = 4;
 const TOO_LARGE: &str = r#""too_large""#;
 const INVALID: &str = r#""invalid""#;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Given<'a> {
-    #[serde(borrow)]
-    Result(&'a RawValue),
-    Error(&'a RawValue),
-}
-
 #[derive(Serialize)]
-#[serde(untagged)]
-enum Entry<'a> {
-    Result { result: &'a RawValue },
-    Error { error: String, document: Box<RawValue>, retry: Option<String>, cause: Option<Box<str>> },
+struct Failed {
+    error: String,
+    document: Box<RawValue>,
+    retry: Option<String>,
+    cause: Option<Box<str>>,
 }
 
 /// The response as a node reads it. `body` is what was kept of its `bytes`.
@@ -40,24 +33,26 @@ pub(super) fn masked(
     if bytes > bytes_max as u64 {
         return TOO_LARGE.to_owned();
     }
-    let Ok(given) = serde_json::from_slice::<Vec<Given<'_>>>(body) else {
-        return INVALID.to_owned();
-    };
-    let entries = given.into_iter().map(|entry| match entry {
-        Given::Result(result) => Entry::Result { result },
-        Given::Error(error) => {
-            let body = error.get().as_bytes();
+    let entry = |given| match &bessemer_json_text::members(given)?[..] {
+        [(key, result)] if key == "result" => Some(format!(r#"{{"result":{result}}}"#)),
+        [(key, error)] if key == "error" => {
+            let body = error.as_bytes();
             let document = RawValue::from_string(error::document(body, &mask).into());
-            Entry::Error {
+            let failed = Failed {
                 error: error::text(body, &mask),
                 document: document.expect("it was written as JSON"),
                 retry: retry::hint(body),
                 // The node only compares it with known names.
                 cause: error::cause(body),
-            }
+            };
+            Some(serde_json::to_string(&failed).expect("all keys are strings"))
         }
-    });
-    let json = serde_json::to_string(&Vec::from_iter(entries)).expect("all keys are strings");
+        _ => None,
+    };
+    let given = bessemer_json_text::items(body);
+    let entries: Option<Vec<String>> = given.and_then(|all| all.into_iter().map(entry).collect());
+    let Some(entries) = entries else { return INVALID.to_owned() };
+    let json = format!("[{}]", entries.join(","));
     if json.len() > bytes_max { TOO_LARGE.to_owned() } else { json }
 }
 
@@ -82,6 +77,12 @@ mod tests {
             "{json}"
         );
         assert!(json.contains(r#""retry":"never""#) && !json.contains("hunter2"), "{json}");
+    }
+
+    #[test]
+    fn the_reserved_key_of_serde_json_is_an_ordinary_key() {
+        let body = r#"[{"result":{"$serde_json::private::RawValue":"1"}}]"#;
+        assert_eq!(read(body, 999), body);
     }
 
     #[test]
