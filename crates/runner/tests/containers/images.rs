@@ -113,7 +113,7 @@ async fn an_image_may_have_a_hundred_thousand_files() {
 #[tokio::test]
 #[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn who_waits_for_an_image_reads_so() {
-    let machine = Machine::new();
+    let machine = Machine::with_short_timeout();
     let (processes, _) = machine.start(1).await;
     machine.goes_wrong("/images/create", Fault::Hangs);
     let task = TaskId(1);

@@ -95,7 +95,7 @@ async fn lose_link(machine: &Machine) -> (String, String) {
 #[tokio::test]
 #[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_bridge_that_the_engine_has_half_made_goes() {
-    let machine = Machine::new();
+    let machine = Machine::with_short_timeout();
     // So it is after an engine was killed: there is a note, a bridge, and no network.
     let bridge = format!("br-{}", mark(&machine));
     machine.by_hand(outside(&format!("ip link add {bridge} type bridge"))).await;

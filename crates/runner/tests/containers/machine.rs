@@ -22,8 +22,10 @@ pub const IMAGE: &str = "bessemer/busybox:1";
 /// The operator has named this one.
 pub const NAMED: &str = "bessemer/named:1";
 pub const SECOND: Duration = Duration::from_secs(1);
-/// Longer than a busy machine needs for any.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout of a call to the engine. Beside other tests, the engine can take over ten seconds.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(120);
+/// The same for the tests that wait for it to pass.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 const LIMITS: Limits = Limits {
     memory_bytes: 64 << 20,
     processes: 30,
@@ -39,6 +41,7 @@ pub struct Machine {
     dir: TempDir,
     engine: PathBuf,
     way: Arc<Mutex<Way>>,
+    answers_within: Duration,
     /// Containers that its runners have told the operator of.
     pub stuck: Arc<AtomicU64>,
     /// Of runners that begin from now on.
@@ -126,7 +129,13 @@ impl Machine {
             }
         });
         let engine = dir.path().join("engine");
-        Machine { engine, dir, way, stuck: Arc::default(), limits: LIMITS, api: Arc::default() }
+        let (stuck, api) = (Arc::default(), Arc::default());
+        Machine { engine, dir, way, answers_within: ANSWERS_WITHIN, stuck, limits: LIMITS, api }
+    }
+
+    /// A machine for tests in which the engine hangs, so that its runners give up soon.
+    pub fn with_short_timeout() -> Machine {
+        Machine { answers_within: SHORT_TIMEOUT, ..Machine::new() }
     }
 
     pub fn goes_wrong(&self, part: &'static str, fault: Fault) {
@@ -182,7 +191,7 @@ impl Machine {
             ContainerSettings::parse(engine, [&*format!("named={NAMED}")], &archives).unwrap();
         // It removes each image that it has brought and nobody uses.
         containers.disk_percent_max = 0;
-        containers.answers_within = ANSWERS_WITHIN;
+        containers.answers_within = self.answers_within;
         containers.stuck = self.stuck.clone();
         let settings = Settings {
             egress: None,

@@ -118,7 +118,7 @@ async fn tasks_that_leave_nothing_to_the_first_process_of_their_container_fail()
 #[tokio::test]
 #[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
-    let machine = Machine::new();
+    let machine = Machine::with_short_timeout();
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(1, "true")).await.0, End::Complete);
     machine.has_made(3).await;
@@ -138,7 +138,7 @@ async fn a_task_that_finds_a_container_asks_the_engine_for_nothing() {
 #[tokio::test]
 #[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn two_containers_for_each_core_are_made_at_once() {
-    let machine = Machine::new();
+    let machine = Machine::with_short_timeout();
     let (processes, _) = machine.start(1).await;
     assert_eq!(run(&processes, job(0, "true")).await.0, End::Complete);
     let create = "/containers/create";

@@ -55,7 +55,7 @@ async fn a_container_that_the_engine_keeps_is_told_of_until_it_is_gone() {
 #[tokio::test]
 #[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn an_engine_that_hangs_holds_up_no_worker() {
-    let machine = Machine::new();
+    let machine = Machine::with_short_timeout();
     let (processes, _) = machine.start(1).await;
     let mut place = begin(&processes, job(1, "sleep 2; echo whole"), 60 * SECOND).await;
     machine.goes_wrong("", Fault::Hangs);
@@ -80,7 +80,7 @@ async fn an_engine_that_hangs_holds_up_no_worker() {
 #[tokio::test]
 #[ignore = "needs a container engine: tests/containers.py runs it"]
 async fn an_engine_that_hangs_holds_up_no_runner_that_begins_anew() {
-    let machine = Machine::new();
+    let machine = Machine::with_short_timeout();
     let (processes, _) = machine.start(1).await;
     let mut place = begin(&processes, job(1, "echo here; sleep 9; echo whole"), 60 * SECOND).await;
     has_written(&mut *place).await;
