@@ -7,12 +7,21 @@ import argparse
 import sys
 
 import manual
+import options_node
+import options_python
 import python
 import settings
 import typescript
 from model import ROOT, load
 
-EMITTERS = [python.emit, typescript.emit, settings.emit, manual.emit]
+EMITTERS = [
+    python.emit,
+    options_python.emit,
+    typescript.emit,
+    settings.emit,
+    options_node.emit,
+    manual.emit,
+]
 
 
 def main() -> None:

@@ -45,6 +45,9 @@ OPERATIONS = (
     "PauseSchedule",
     "ResumeSchedule",
     "CancelSchedule",
+    "ListSchedules",
+    "RunSchedule",
+    "DeleteSchedule",
     "PutQueue",
     "GetQueue",
     "Redrive",
@@ -112,11 +115,27 @@ class Setting:
 
 
 @dataclass(frozen=True)
+class Option:
+    """An option of a new task: a row of crates/model/src/work/task_option.rs."""
+
+    name: str
+    field: str
+    """In the JSON of NewTask."""
+    kind: str
+    is_offered: bool
+    """Whether a caller of the SDKs can set it by `name`."""
+    help: str
+    refusals: dict[str, str]
+    """The error message of each way in that refuses the option, such as `Schedule`."""
+
+
+@dataclass(frozen=True)
 class Api:
     operations: list[Operation]
     schemas: dict[str, Schema]
     """Those that the operations need. Each comes after the ones that it refers to."""
     settings: list[Setting]
+    options: list[Option]
     revision_fields: dict[str, Schema]
     """The fields of PutCode that a revision stores."""
     limit_fields: dict[str, Schema]
@@ -137,7 +156,12 @@ def without_null(schema: Schema) -> tuple[Schema, bool]:
 
 def read_operation(path: str, method: str, source: Schema) -> Operation:
     def parameters(place: str) -> dict[str, Schema]:
-        return {one["name"]: one["schema"] for one in source["parameters"] if one["in"] == place}
+        chosen = (one for one in source["parameters"] if one["in"] == place)
+        # A message is sent as JSON text.
+        return {
+            one["name"]: (one["content"]["application/json"] if "content" in one else one)["schema"]
+            for one in chosen
+        }
 
     content = source.get("requestBody", {}).get("content", {})
     return Operation(
@@ -176,10 +200,12 @@ def load() -> Api:
     upload = read_operation(*sources["PutCode"]).body
     assert upload, "PutCode takes JSON"
     stored = components["Code"]["properties"].keys() - {"limits"}
+    tables = json.loads(SETTINGS.read_bytes())
     return Api(
         operations=[read_operation(*sources[name]) for name in OPERATIONS],
         schemas=schemas,
-        settings=[Setting(**row) for row in json.loads(SETTINGS.read_bytes())["settings"]],
+        settings=[Setting(**row) for row in tables["settings"]],
+        options=[Option(**row) for row in tables["options"]],
         revision_fields={name: one for name, one in upload["properties"].items() if name in stored},
         limit_fields=components["CodeLimits"]["properties"],
     )

@@ -32,7 +32,7 @@ TOPICS = {
     "Steps and waits": "step astep step_key sleep wait_signal wait_tasks",
     "Streams": "StreamEvent StreamOutput",
     "Groups": "group Group GroupHandle",
-    "Limits and schedules": "Limit Schedule",
+    "Limits and schedules": "Limit Schedule list_schedules",
     "Serving from your own program": "serve serve_async serving",
     "Queues": "Queue Message",
     "Configuration": "Client configure Duration Delay",
@@ -192,7 +192,7 @@ class Page:
                             f"`{simplified(key.annotation)}`",
                             summary(key),
                         ]
-                        for key in options.members.values()
+                        for key in map(resolved, options.all_members.values())
                         if isinstance(key, griffe.Attribute)
                     ]
                     self.blocks.append(table([one.name, "type", "meaning"], rows))

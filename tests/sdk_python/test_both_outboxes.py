@@ -218,10 +218,10 @@ class Cases:
             *(("name", {"members": [{}], "name": name}) for name in ("@a", "..", "a\tb", long)),
             ("member|name", {"members": [{"member": long}]}),
             ("functions", {"members": [{"code": f"job{n}"} for n in range(101)]}),
-            ("replace", {"unique": "u", "replace": True}),
+            ("replace", {"replace": True}),
             ("delay.?[mM]ax", {"delay_max": 1}),
-            ("idempotency.?[kK]ey", {"idempotency_key": "k"}),
-            ("expires", {"members": [{"expires": 1}]}),
+            ("idempotency.?[kK]ey", {"idempotency_key": "k" * 256}),
+            ("unique", {"members": [{"unique": "u"}]}),
         ]
         for name, step in cases:
             with self.assertRaisesRegex(Raised, f"^(Value|Type)Error: .*({name})", msg=name):
@@ -272,6 +272,28 @@ class Cases:
         (task,) = (task for task in self.tasks() if task["label"] == "delayed")
         self.assertEqual(round((task["delayed_until_ms"] - written_ms) / HOUR_MS), 3)
 
+    def test_a_row_of_version_3_is_sent_unchanged_and_a_mismatch_is_refused(self) -> None:
+        written_ms = int(time.time() * 1000) - HOUR_MS
+
+        def insert(task: dict[str, Any], **origin: str) -> str:
+            origin = {"written_at_us": written_ms * 1000, **origin}
+            return self.insert(submit(task, outbox=origin), version=3, created_ms=written_ms)
+
+        keyed = {"label": "keyed"}
+        direct = json.dumps(submit(keyed)["body"]).encode()
+        headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": "k"}
+        self.assertLess(self.send(f"{self.v1}/tasks", direct, headers.items())[0], 300)
+        insert(keyed | {"accept_unknown": True}, caller_key="k")
+        insert({"label": "delayed", "delay_ms": 3 * HOUR_MS})
+        insert({"label": "expired", "expires_ms": 1000})
+        other = insert({"label": "other"}, caller_key="k")
+        self.assertEqual((self.sweep(), self.labels()), (3, ["delayed", "expired", "keyed"]))
+        tasks = {task["label"]: task for task in self.tasks()}
+        self.assertEqual(round((tasks["delayed"]["delayed_until_ms"] - written_ms) / HOUR_MS), 3)
+        self.assertEqual(tasks["expired"]["state"], "cancelled")
+        self.assertRegex(self.rows()[other]["error"], "RetryKeyMismatch")
+        self.assertEqual(self.attention(), {"outbox_refused": 1})
+
     @pytest.mark.nightly("long-celery")
     def test_an_early_id_names_its_task(self) -> None:
         ids = [f"ea{os.urandom(11).hex()}" for _ in range(3)]
@@ -291,7 +313,8 @@ class Cases:
             ("project", [submit({}, project="other")]),
             ("queue", [submit(path="task-groups", name="g", then={"queue": "q"})]),
             ("retry_of", [submit({"retry_of": "1"})]),
-            ("early_id", [submit({"early_id": "ea" + "0" * 22}, path="task-groups", name="g")]),
+            ("retry_of", [submit(path="task-groups", name="g", then={"task": {"retry_of": "1"}})]),
+            ("outbox", [submit({}, outbox={"written_at_us": 1})]),
             ("method", [submit({}) | {"method": "DELETE"}]),
             ("Authorization", [submit({}) | {"trace": {"Authorization": "x"}}]),
             (".", [submit({"\0": 1})]),
@@ -332,7 +355,7 @@ class Cases:
     @pytest.mark.nightly("long-celery")
     def test_rows_of_another_project_or_version_are_left_alone(self) -> None:
         self.insert(submit({}), project="production", created_ms=0)
-        self.insert(submit({}), version=3, refused=True)
+        self.insert(submit({}), version=4, refused=True)
         before = self.rows()
         self.assertEqual((self.sweep(), self.tasks(), self.rows()), (0, [], before))
         self.assertEqual(self.attention(), {"outbox_waiting": 2})

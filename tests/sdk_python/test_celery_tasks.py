@@ -103,6 +103,18 @@ class Tasks(CeleryTest):
         keys = [self.task_of(one)["key"] for one in (first, retried)]
         self.assertEqual(keys, ["customer-7", "chosen"])
 
+    def test_replace_supersede_and_once(self):
+        def send(customer, failures=0, countdown=None, **own):
+            options = {"countdown": countdown, "bessemer": own}
+            return self.tasks.sync.apply_async([customer, failures], **options)
+
+        for older, newer in [{"replace": True}] * 2, [{"supersede": 1}, {"supersede": 2}]:
+            first = send(20, countdown=3600, unique="u", **older)
+            self.assertEqual(send(21, 1, unique="u", cost=2, **newer).get(60), 1)
+            self.assertRaises(TaskRevokedError, first.get, 60)
+        first = send(22, 1, unique=None, once="o")
+        self.assertEqual((first.get(60), send(23, unique=None, once="o").id), (1, first.id))
+
     def test_ignore_and_reject(self):
         ignored = self.tasks.ignored.delay()
         self.assertEqual((self.end_of(ignored)["state"], ignored.state), ("complete", "SKIPPED"))

@@ -158,6 +158,9 @@ app.conf.beat_schedule["leap"] = {
     "args": ["leap"],
     "options": {"expires": 600, "headers": {"tenant": 7}},
 }
+app.conf.beat_schedule["leap"]["options"]["bessemer"] = {
+    "unique": "u", "replace": True, "delay_max": 60, "cost": 2
+}
 """
 DAILY = """
 @app.on_after_finalize.connect
@@ -316,17 +319,23 @@ class CeleryWorker(WorkerTest):
         self.assertEqual(
             leap["next_at_ms"], datetime(2044, 2, 28, 22, 30, 0, 0, UTC).timestamp() * 1000
         )
+        options = {"unique": "u", "replace": True, "delay_max_ms": 60_000, "cost": 2}
+        self.assertLessEqual(options.items(), leap["task"].items())
         self.assertGreater(daily["next_at_ms"] - daily["created_at_ms"], 80_000_000)
         self.assertEqual(self.evaluate("add.starmap([(1, 2)]).delay().get(120)", "blog"), [3])
 
         self.write(YEARLY)
-        mail = self.start("-A", "shop", "-Q", "mail").ready()
+        self.start("-A", "shop", "-Q", "other").ready()
         self.assertEqual(self.schedules(), first)
         self.start("-A", "shop", "--beat").ready()
         del first["beat.shop.daily"]
         self.assertEqual(self.schedules(), first)
         self.bessemer("schedule", "run", "beat.shop.leap")
+        # The duplicate of a scheduled run gets that run's result.
+        duplicate = self.evaluate('record.apply_async(["again"], bessemer={"unique": "u"}).id')
+        mail = self.start("-A", "shop", "-Q", "mail").ready()
         mail.prints("recorded leap mail").prints("'tenant': 7")
+        self.assertIsNone(self.evaluate(f"app.AsyncResult({duplicate!r}).get(120)"))
 
     def test_applications_with_the_same_tasks_start_at_once(self) -> None:
         library = "for number in range(100): app.task(name=f'library.{number}')(add.run)"

@@ -224,10 +224,10 @@ class OtherPaths(ChildrenTest):
     def test_an_outbox_row_waits_for_its_function_and_keeps_its_writers_key(self) -> None:
         (self.work / "tasks.py").write_text(PYTHON + OUTBOX)
         self.execute(sys.executable, "-c", WRITE)
-        self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "2 1\n")
+        self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "3 1\n")
         self.start("tasks")
         self.completed(1, "code=write")
-        self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "2 2 2\n")
+        self.assertEqual(self.execute(sys.executable, "-c", SWEEP).stdout, "3 3 2\n")
         codes = [task["code"] for task in self.completed(4, "key=acme")]
         self.assertCountEqual(codes, ["write", "echo", "echo", "collect"])
 

@@ -127,7 +127,7 @@ class OnEachDatabase:
 
     def test_rows_of_another_project_or_version_are_left_alone(self):
         self.leave(job.call(1), project="production", created_ms=0)
-        self.leave(job.call(2), version=3, refused=True)
+        self.leave(job.call(2), version=4, refused=True)
         before = self.rows()
         self.assertEqual((self.outbox.sweep(), self.arguments(), self.rows()), (0, [], before))
         self.assertEqual(self.attention(), {"outbox_waiting": 2})
@@ -210,11 +210,9 @@ class Sqlite(OnEachDatabase, WithTable):
 
     def test_unsafe_options_are_refused_by_name(self):
         for name, work in {
-            "replace": job.options(unique="u", replace=True).call(),
             "immediate": job.options(immediate=True).call(),
-            "idempotency_key": job.options(idempotency_key="k").call(),
+            "idempotency_key": [job.options(idempotency_key="k").call(), job.call()],
             "client": bessemer.group([]).then(job.options(client=bessemer.Client())),
-            "expires": bessemer.group([job.options(expires=1).call()]),
         }.items():
             self.assertRaisesRegex(ValueError, f"'{name}'", self.leave, work)
         self.assertRaisesRegex(TypeError, "function.call", self.leave, job)

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 
@@ -12,12 +11,11 @@ import sqlalchemy as sa
 import bessemer
 from bessemer.sqlalchemy import Outbox, outbox_table
 from frameworks_support import start, write_files
-from outbox_cases import OutboxTest
+from outbox_cases import AppTest
 from outbox_support import submitted
-from testkit import ROOT, binary, wait_until
+from testkit import binary, wait_until
 from testkit.databases import MariaDb, PgBouncer, Postgres
 
-TESTS = ROOT / "tests/sdk_python"
 MANIFEST = 'name = "sweeping"\npackage.modules = ["sweeping"]\n'
 DEPLOYED = """
 import threading, bessemer, sqlalchemy
@@ -31,26 +29,11 @@ def has_sweeper():
 """
 
 
-class AppTest(OutboxTest):
-    def setUp(self):
-        super().setUp()
-        shutil.copytree(TESTS / "outbox_app", self.work, dirs_exist_ok=True)
-        self.environment |= {
-            "PYTHONPATH": f"{ROOT}/sdk/python/src:{TESTS}",
-            "VIRTUAL_ENV": sys.prefix,
-            "OUTBOX_BINARY": binary(),
-            "OUTBOX_DATABASE": f"sqlite:///{self.work}/orders.db",
-        }
-
-    def python(self, *arguments, **env):
-        return self.execute(sys.executable, *arguments, env=env).stdout
-
+@pytest.mark.nightly("long-celery")
+class Django(AppTest):
     def check_django(self, **env):
         self.python("-m", "unittest", "check_django", **env)
 
-
-@pytest.mark.nightly("long-celery")
-class Django(AppTest):
     @pytest.mark.quick
     def test_sqlite(self):
         self.check_django()

@@ -304,24 +304,36 @@ class PlainSubmits(WithCluster):
                 transaction.set_autocommit(True, alias)
         self.assertEqual((self.new(), command("list")), ([["bare"], ["default"]], ""))
 
-    def test_an_option_that_a_row_cannot_hold_is_sent_at_the_commit(self):
+    def test_a_crash_loses_no_job_with_an_idempotency_key_or_replace(self):
         name = os.urandom(8).hex()
         forms = [
             confirm.options(unique=name, replace=True).submit,
             confirm.options(idempotency_key=name).submit,
-            confirm.options(client=bessemer.Client()).submit,
-            lambda number: bessemer.group([confirm.options(expires="1h").call(number)]).submit(),
+            lambda number: bessemer.submit_all([confirm.call(number)], idempotency_key=f"{name}s"),
+            lambda number: pair(number).submit(idempotency_key=f"{name}g"),
         ]
-        with rolled_back():
-            for form in forms:
-                form(0)
         with transaction.atomic():
             handles = [form(index) for index, form in enumerate(forms)]
-            self.assertEqual(self.new(), [])
-        with transaction.atomic():
-            self.assertEqual(forms[1](1).id, handles[1].id)
-        self.assertEqual(forms[1](1).id, handles[1].status()["id"])
+            connection.run_on_commit.clear()
+        command("retry", "--all")
         self.assertEqual(self.new(), [[0], [1], [2], [3]])
+        with transaction.atomic():
+            self.assertEqual([form(n) for n, form in enumerate(forms)][1].id, handles[1].id)
+        direct = [form(index) for index, form in enumerate(forms)]
+        self.assertEqual(direct[1].id, bessemer.TaskHandle(handles[1].id).status()["id"])
+        self.assertEqual((self.new(), command("list")), ([[0], [1], [2], [3]], ""))
+
+    def test_what_cannot_be_a_row_raises_before_the_commit(self):
+        other = confirm.options(client=bessemer.Client())
+        with transaction.atomic():
+            self.assertRaisesRegex(ValueError, "'client'", other.submit, 0)
+            transaction.on_commit(other.call(1).submit)
+            with mock.patch("bessemer.django._submits.ROW_BYTES_MAX", 10):
+                if connection.vendor == "mysql":
+                    self.assertRaisesRegex(ValueError, "Split it", confirm.submit, 0)
+        with transaction.atomic("bare"):
+            other.submit(2)
+        self.assertEqual(self.new(), [[1], [2]])
 
     def test_an_immediate_job_survives_a_rollback(self):
         immediate = confirm.options(immediate=True)

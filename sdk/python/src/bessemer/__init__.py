@@ -33,7 +33,7 @@ from ._limits import Limit
 from ._listing import alist_tasks, list_tasks
 from ._messages import Message
 from ._queues import Queue
-from ._schedules import Schedule
+from ._schedules import Schedule, alist_schedules, list_schedules
 from ._serve import serve, serve_async, serving
 from ._steps import (
     asleep,
@@ -94,6 +94,7 @@ __all__ = [
     "Unavailable",
     "WaitTimeout",
     "adelete_tasks",
+    "alist_schedules",
     "alist_tasks",
     "asleep",
     "astep",
@@ -107,6 +108,7 @@ __all__ = [
     "function",
     "group",
     "hooks",
+    "list_schedules",
     "list_tasks",
     "register_type",
     "serve",

@@ -32,6 +32,10 @@ def split(items: Sequence[T], reserved_bytes: int = 0) -> list[list[T]]:
     return batches
 
 
+def batch_key(key: str, index: int) -> str:
+    return f"{key}#batch-{index}" if index else key
+
+
 async def send_batches(
     io: Io, client: Client, requests: Sequence[Request[T]], key: str | None
 ) -> list[T]:
@@ -39,7 +43,7 @@ async def send_batches(
     key = key or generate_key()
     responses: list[Any] = []
     for index, request in enumerate(requests):
-        request.idempotency_key = f"{key}#batch-{index}" if index else key
+        request.idempotency_key = batch_key(key, index)
         try:
             responses.append(await client._call(io, request))
         except Error as error:

@@ -99,8 +99,13 @@ def generate_key() -> str:
     return f"bessemer-auto:{os.urandom(16).hex()}"
 
 
+def header_value(value: str) -> str:
+    """The text that a node reads from a header with this value."""
+    return quote(value, safe=string.punctuation + " ").strip()
+
+
 def header(name: str, value: str) -> str:
-    return f"{name}: {quote(value, safe=string.punctuation + ' ')}\r\n"
+    return f"{name}: {header_value(value)}\r\n"
 
 
 def value_of(request: Request[Any], response: Response) -> Any:

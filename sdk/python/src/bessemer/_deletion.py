@@ -1,4 +1,4 @@
-"""Deletes the tasks that match a filter."""
+"""Deletes the tasks that match a filter, and the schedules of their key."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from ._client import Client
 from ._context import default_client
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._listing import Filters, Pages, queries_of
+from ._schedules import LIVE, erase_schedule, read_schedules
 from ._values import Duration, milliseconds
 
 if TYPE_CHECKING:
@@ -31,7 +32,10 @@ class Deletion:
     """The number of deleted jobs. A task and its retries count as one."""
     kept: dict[str, str] = field(default_factory=dict)
     """The matching tasks that could not be deleted, because they, a retry or their group have not
-    ended. It maps each id to the reason. Call `delete_tasks` again, with `cancel` or later."""
+    ended. It maps each id to the reason. Call `delete_tasks` again, with `cancel` or later.
+    Without `cancel`, it also has the key's active and paused schedules."""
+    schedules: int = 0
+    """The number of deleted schedules."""
 
 
 def delete_tasks(
@@ -46,8 +50,11 @@ def delete_tasks(
     The token needs the permissions `erase` and `read`. The call is not atomic, and is safe to
     repeat after an error. A `Function` as the filter also selects the tasks of its hooks.
 
+    With `key`, it first deletes that key's schedules that match the other filters and have ended.
+
     Args:
         cancel: Cancels the unfinished jobs first, and deletes them too. Their hooks do not run.
+            With `key`, it also deletes the active and paused schedules.
         wait: How long to wait for unfinished jobs to end. The default is 30 seconds with `cancel`,
             and otherwise 0. Jobs that have not ended by then are in `Deletion.kept`.
 
@@ -70,8 +77,11 @@ async def adelete_tasks(
     The token needs the permissions `erase` and `read`. The call is not atomic, and is safe to
     repeat after an error. A `Function` as the filter also selects the tasks of its hooks.
 
+    With `key`, it first deletes that key's schedules that match the other filters and have ended.
+
     Args:
         cancel: Cancels the unfinished jobs first, and deletes them too. Their hooks do not run.
+            With `key`, it also deletes the active and paused schedules.
         wait: How long to wait for unfinished jobs to end. The default is 30 seconds with `cancel`,
             and otherwise 0. Jobs that have not ended by then are in `Deletion.kept`.
 
@@ -96,6 +106,8 @@ class Eraser:
         deadline, pause = time.monotonic() + milliseconds(wait, "wait") / 1000, PAUSE_SECONDS_MIN
         while True:
             deleted = self.outcome.deleted
+            # They go first, because a schedule could otherwise create another task.
+            kept_schedules = await self.delete_schedules()
             if self.cancel:
                 await self.cancel_unfinished()
             self.outcome.kept = {}
@@ -106,10 +118,25 @@ class Eraser:
             # A job may have started another one after the list was read.
             is_clean = not (self.outcome.kept or (self.cancel and self.outcome.deleted > deleted))
             if is_clean or (left := deadline - time.monotonic()) <= 0:
+                self.outcome.kept.update(kept_schedules)
                 return self.outcome
             if self.outcome.kept:
                 await self.io.sleep(min(pause, left))
                 pause = min(2 * pause, PAUSE_SECONDS_MAX)
+
+    async def delete_schedules(self) -> dict[str, str]:
+        """Returns the reason for each matching schedule that stays."""
+        key, kept = self.queries[0].get("key"), {}
+        for found in await read_schedules(self.io, self.client, key) if key else ():
+            task = {**found["task"], "key": key}  # The cluster also matches an inherited key.
+            if not any(query.items() <= task.items() for query in self.queries):
+                continue
+            if found["state"] in LIVE and not self.cancel:
+                name = found.get("name") or found["id"]
+                kept[found["id"]] = f"The schedule {name} is {found['state']}"
+            else:
+                self.outcome.schedules += await erase_schedule(self.io, self.client, found)
+        return kept
 
     async def cancel_unfinished(self) -> None:
         """Oldest first, because a parent would fail, and run its hook, if its child ended first."""

@@ -6,16 +6,18 @@ import math
 from typing import Any
 from urllib.parse import unquote
 
-from ._client import Client
+from ._client import Client, header_value
 from ._context import current
 from ._eager_jobs import (
     CANCELLED,
     DELETED,
+    REPLACED,
     Group,
     Job,
     Jobs,
     Json,
     Submitted,
+    callback_of,
     family_of,
     new_id,
     now_ms,
@@ -27,7 +29,7 @@ from ._io import Io
 from ._models import dump_models
 from ._request import Request
 from ._values import encode
-from .outbox._format import KEY_PREFIX
+from .outbox._format import CLOCK, KEY_PREFIX
 
 MEMBER_STATES = {**dict.fromkeys(("waiting", "delayed", "running"), "pending"), "error": "failed"}
 SCHEDULE_STATES = {"pause": "paused", "resume": "active", "cancel": "cancelled"}
@@ -43,6 +45,11 @@ def find(rows: dict[str, Any], name: str, kind: str) -> Any:
 def parts_of(request: Request[Any]) -> list[str]:
     """The kind of resource, its name and the action."""
     return [*map(unquote, request.path.split("/")[1:]), "", ""][:3]
+
+
+def origin_of(request: Request[Any]) -> Json:
+    """What the request says about the outbox row that it sends."""
+    return request.body.get("outbox", {}) if isinstance(request.body, dict) else {}
 
 
 def why_stuck(obstacles: list[Job]) -> str:
@@ -81,12 +88,14 @@ class EagerClient(Client):
         return "http://eager.invalid"
 
     async def _send(self, io: Io, request: Request[Any], until: float = math.inf) -> Response:
-        key, wait_ms = request.idempotency_key, request.query.get("wait_ms")
+        key = origin_of(request).get("caller_key") or header_value(request.idempotency_key or "")
+        wait_ms = request.query.get("wait_ms")
         while True:
             with self.runner.lock:
                 value = self.responses[key] if key in self.responses else self.route(request)
                 if key:
                     self.responses[key] = value
+                self.record_early_ids(request, value)
                 is_final = wait_ms is None or not self.unblock(request, value, until)
                 ready = self.runner.take_ready()
             await self.runner.execute(io, ready)
@@ -172,22 +181,29 @@ class EagerClient(Client):
         return found[0] if found else None
 
     def inheritance(self, request: Request[Any]) -> tuple[Job | None, str | None]:
-        """The family and the key of the new tasks. A task may send the outbox rows of others."""
+        """The starter and the key of the new tasks. A task may send the outbox rows of others."""
         if (request.idempotency_key or "").startswith(KEY_PREFIX):
-            return None, None
-        return family_of(self.sender()), current().key
+            found = self.jobs.tasks.get(origin_of(request).get("writer", ""))
+            return found[0] if found else None, None
+        return self.sender(), current().key
 
     def submit(self, request: Request[Any]) -> Json:
-        family, key = self.inheritance(request)
-        tasks = [{"inherited_key": key, **new} for new in request.body["tasks"]]
+        starter, key = self.inheritance(request)
+        written_at_us = origin_of(request).get("written_at_us") or CLOCK.next_us()
+        given = [{"inherited_key": key, **new} for new in request.body["tasks"]]
+        tasks = [self.jobs.with_newest_arguments(new, written_at_us) for new in given]
         response: Json = {"ids": [], "existed": []}
         for new, call in [(new, self.jobs.describe(new)) for new in tasks]:
-            job, existed = self.jobs.submit(new, call, self.sender(), family)
-            if "early_id" in new:
-                self.jobs.tasks.setdefault(new["early_id"], (job, job.tries[0]))
+            job, existed = self.jobs.submit(new, call, starter, family_of(starter))
             response["ids"].append(job.id)
             response["existed"].append(existed)
         return response
+
+    def record_early_ids(self, request: Request[Any], response: Any) -> None:
+        for new, id in zip(request.tasks(), response["ids"] if request.tasks() else ()):
+            if "early_id" in new:
+                job = self.jobs.tasks[id][0]
+                self.jobs.tasks.setdefault(new["early_id"], (job, job.tries[0]))
 
     def retained(self) -> list[Job]:
         """Newest first."""
@@ -202,7 +218,13 @@ class EagerClient(Client):
             has_state = task["state"] in states or (suspended and "wait" in task)
             return wanted.items() <= task.items() and bool(has_state or not (states or suspended))
 
-        tries = (job.tries[-1:] if query["jobs"] else job.tries[::-1] for job in self.retained())
+        jobs = self.retained()
+        if previous := query["previous"]:
+            last_ms = find(self.jobs.tasks, previous, "Task")[1]["created_at_ms"]
+            jobs = [job for job in jobs if job.task["created_at_ms"] < last_ms]
+        if query["no_children"]:
+            jobs = [job for job in jobs if not job.task.keys() & {"parent", "started_by"}]
+        tries = (job.tries[-1:] if query["jobs"] else job.tries[::-1] for job in jobs)
         return {"tasks": [dict(task) for some in tries for task in some if matches(task)]}
 
     def task(self, id: str, action: str, request: Request[Any]) -> Json | bytes:
@@ -278,18 +300,20 @@ class EagerClient(Client):
         return row
 
     def group(self, name: str, action: str, request: Request[Any]) -> Json:
-        body, (family, key) = request.body or {}, self.inheritance(request)
+        body, (starter, key) = request.body or {}, self.inheritance(request)
         if not name:
             name, status = body["name"], {"state": "open", "created_at_ms": now_ms()}
             if "then" in body:
-                self.jobs.describe({**body["then"], "payload": body["then_payload"]}, name, 1)
+                self.jobs.describe(callback_of(body), name, 1)
             head = {"then_inherited_key": key, **body}
-            created = Group(head, request.trace, status, self.sender(), family)
+            created = Group(head, request.trace, status, starter, family_of(starter))
             self.jobs.groups.setdefault(name, created)
         group: Group = find(self.jobs.groups, name, "TaskGroup")
         if body:
             tasks = [{"inherited_key": key, **new} for new in body["tasks"]]
             ids = [self.jobs.add_member(name, new).id for new in tasks]
+            if body.get("seal") and self.jobs.is_superseded(group.family):
+                self.jobs.cancel_group(group, REPLACED)
             if body.get("seal") and group.status["state"] == "open":
                 self.jobs.seal(group)
             return {"ids": ids}
@@ -307,11 +331,22 @@ class EagerClient(Client):
         return {"name": name, "total": len(states), **counts, **group.status}
 
     def schedule(self, name: str, action: str, request: Request[Any]) -> Json:
+        if not name and request.method == "GET":
+            key, stored = request.query["key"], self.schedules.values()
+            return {"schedules": [{**it} for it in stored if key in (None, it["task"].get("key"))]}
         if not name:
             new = {**request.body["schedules"][0], "id": new_id()}
             self.schedules[new["name"]] = {**new, "state": "active", "runs": 0}
             return {"ids": [new["id"]]}
+        name = next((one["name"] for one in self.schedules.values() if one["id"] == name), name)
         found = find(self.schedules, name, "Schedule")
+        if request.method == "DELETE":
+            return self.schedules.pop(name)
+        if action == "run":
+            new = {field: value for field, value in found["task"].items() if field != "delay_ms"}
+            call = self.jobs.describe(new)
+            job, _ = self.jobs.submit({**new, "schedule": found["id"]}, call, None, None)
+            return {"id": job.id}
         if action and found["state"] != "cancelled":
             found["state"] = SCHEDULE_STATES[action]
         if request.method == "PUT":

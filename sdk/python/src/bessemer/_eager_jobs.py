@@ -27,7 +27,9 @@ WAIT_MS_MAX = 366 * 86_400_000
 SUPERSEDED = "Superseded by a newer job"
 # Why a job is cancelled. A higher reason prevails.
 CANCELLED, REPLACED, DELETED = 1, 2, 3
-HOOK_FIELDS = ("payload", "label", "key", "is_key_inherited", "traceparent", "tracestate")
+HOOK_FIELDS = ("payload", "label", "key", "is_key_inherited", "pool", "traceparent", "tracestate")
+# What a late row of an outbox takes from a newer submit.
+ARGUMENT_FIELDS = ("payload", "traceparent", "tracestate", "cost", "limit_costs")
 
 
 @dataclass
@@ -103,6 +105,12 @@ def family_of(starter: Job | None) -> Job | None:
     return starter if "supersede" in starter.task else starter.family
 
 
+def callback_of(head: Json) -> Json:
+    given = head["then"].get("task", head["then"])
+    fields = {name: value for name, value in given.items() if value is not None}
+    return {**fields, "payload": head["then_payload"]}
+
+
 def value_key(new: Json, option: str) -> tuple[str, Any]:
     """A function shares its values with its aliases."""
     function = defined(new["code"])
@@ -125,6 +133,8 @@ class Jobs:
         self.once: dict[tuple[str, Any], Job] = {}
         self.newest: dict[tuple[str, Any], Job] = {}
         """The job with the highest `supersede` of each unique value."""
+        self.arguments: dict[tuple[str, Any], tuple[int, Json]] = {}
+        """The newest arguments of each value with `replace`, and when they were written."""
         self.streams = Streams()
 
     def find(self, id: str) -> tuple[Job, Json]:
@@ -151,7 +161,12 @@ class Jobs:
         return Submitted(code, tuple(args), kwargs, options, headers, id, group)
 
     def create(self, new: Json, call: Submitted, starter: Job | None, family: Job | None) -> Job:
-        task = {"label": "", "pool": "default", **new, "id": call.id, "created_at_ms": now_ms()}
+        task = {"label": "", "pool": "default", **new, "id": call.id}
+        # A list is ordered by this time, so no two jobs share it.
+        previous_ms = self.all[-1].task["created_at_ms"] if self.all else 0
+        task["created_at_ms"] = max(now_ms(), previous_ms + 1)
+        if starter:
+            task["started_by"] = starter.task["id"]
         task.update(state="waiting", message="", percent=0, revision=1)
         if (inherited := task.pop("inherited_key", None)) and not task.get("key"):
             task.update(key=inherited, is_key_inherited=True)
@@ -166,6 +181,20 @@ class Jobs:
         self.calls.append(call)
         return job
 
+    def with_newest_arguments(self, new: Json, written_at_us: int) -> Json:
+        if not (new.get("unique") and new.get("replace")):
+            return new
+        value = value_key(new, "unique")
+        if value not in self.arguments or self.arguments[value][0] <= written_at_us:
+            self.arguments[value] = written_at_us, new
+        newest = self.arguments[value][1]
+        own = {name: one for name, one in new.items() if name not in ARGUMENT_FIELDS}
+        return own | {name: newest[name] for name in ARGUMENT_FIELDS if name in newest}
+
+    def is_superseded(self, family: Job | None) -> bool:
+        """It can be true for the writer of an outbox row that is sent late."""
+        return family is not None and self.newest[value_key(family.task, "unique")] is not family
+
     def submit(
         self, new: Json, call: Submitted, starter: Job | None, family: Job | None
     ) -> tuple[Job, bool]:
@@ -173,6 +202,9 @@ class Jobs:
         once, unique = value_key(new, "once"), value_key(new, "unique")
         if earlier := self.once.get(once):
             return earlier, True
+        if "supersede" not in new and self.is_superseded(family):
+            self.cancel_all([late := self.create(new, call, starter, family)], REPLACED)
+            return late, False
         if "supersede" in new:
             winner = self.newest.get(unique)
             if winner and winner.task["supersede"] == new["supersede"]:
@@ -359,14 +391,14 @@ class Jobs:
         head = group.head
         if "then" not in head:
             return
-        new = {**head["then"], **group.trace, "payload": head["then_payload"]}
-        new["inherited_key"] = head.get("then_inherited_key")
+        new = {**callback_of(head), **group.trace}
+        keys = {job.task.get("key") for job in group.members.values()}
+        new["inherited_key"] = (len(keys) == 1 and keys.pop()) or head.get("then_inherited_key")
         call = self.describe(new, head["name"], 1)
         event = {"group": head["name"], "total": len(group.members), "results_dropped": 0}
         new["payload"] = encode({**event, "payload": new["payload"]})
-        job = self.create(new, call, group.starter, group.family)
+        job, _ = self.submit(new, call, group.starter, group.family)
         group.status["callback"] = {"task": job.id}
-        self.ready.append(job)
 
     def close(self, group: Group, state: str) -> None:
         if "ended_at_ms" not in group.status:

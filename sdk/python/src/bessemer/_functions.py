@@ -145,7 +145,6 @@ class Function(KeyControls, Generic[P, R, V]):
         """
         fields, kept = api_fields(options, CallOptions), self._options
         if options.get("cost") is not None:
-            self._check_limits(fields.get("limit_costs", {}))
             kept = {name: one for name, one in kept.items() if name not in ("cost", "limit_costs")}
         other = object.__new__(type(self))
         vars(other).update(vars(self), _options=kept | fields)
@@ -253,15 +252,12 @@ class Function(KeyControls, Generic[P, R, V]):
     def _names(self) -> list[str]:
         return [self.name, *self._settings.get("aliases", ())]
 
-    def _check_limits(self, costs: Mapping[str, int]) -> None:
-        own = self._settings.get("limits", {}).get("limit", [])
-        for name in costs if self.__wrapped__ is not deployed_elsewhere else ():
-            if name not in ([own] if isinstance(own, str) else own):
-                raise ValueError(f"{self.name} has no limit {name}. Add it to the setting limit.")
-
     def _callback(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call[V]:
-        if self._options.keys() - {"pool", "client"}:
-            raise ValueError("A group's callback can have only the options pool and client.")
+        if self._options.keys() & {"member", "idempotency_key"}:
+            raise ValueError(
+                "A group's callback cannot have member or idempotency_key, because it is created "
+                "once with its group. Name the group, or give the key to its submit."
+            )
         if "batch" in self._settings:
             raise TypeError(
                 f"{self.name}() has batch, so it cannot be a group's callback. "

@@ -17,6 +17,7 @@ from ._context import current, default_client
 from ._errors import GroupFailed, Rejected, TaskFailed
 from ._group_names import Claim, claim_name
 from ._io import ASYNCIO, BLOCKING, Io, run
+from ._options import check_way_in
 from ._request import Request
 from ._tasks import (
     Call,
@@ -262,8 +263,10 @@ class Group(Generic[M, V]):
 
         The cluster runs `callback(results, *args, **kwargs)`, where `results` is a list in the
         order of the calls. The callback also runs if members failed, and `results` then has a
-        `TaskFailed` in the place of each member that did not complete. The callback can have only
-        the options `pool` and `client`.
+        `TaskFailed` in the place of each member that did not complete.
+
+        The callback keeps its options, and its `delay` and `expires` count from the end of the last
+        member. Without a `key`, it inherits the key that all members share.
         """
         if self._callback:
             raise ValueError("A group has one callback. Start the next step from that function.")
@@ -316,13 +319,18 @@ class Group(Generic[M, V]):
     ) -> list[Request[Any]]:
         """`calls` has one call for each of the members' `names`, and then the callback."""
         members: list[Any] = [{**call._task(), "name": one} for call, one in zip(calls, names)]
+        for member in members:  # A submit hook may have added an option.
+            check_way_in("Member", member)
         head: schemas.CreateTaskGroupRequest = {"name": name}
         trace: dict[str, str] = {}
         if self._callback:
-            fields = calls[-1]._fields
-            head["then"] = {"code": self._callback._code, "pool": fields.get("pool")}
-            head["then_payload"] = self._callback._payload
-            trace = {key: fields[key] for key in ("traceparent", "tracestate") if key in fields}
+            fields = dict(calls[-1]._fields)
+            trace = {key: fields.pop(key) for key in ("traceparent", "tracestate") if key in fields}
+            then: Any = {"code": self._callback._code, "pool": fields.get("pool")}
+            if fields.keys() - {"pool"}:  # It needs cluster version 7.
+                check_way_in("Callback", fields)
+                then["task"] = {"code": self._callback._code, **fields}
+            head["then"], head["then_payload"] = then, self._callback._payload
         if self._needs_success:
             head["callback_on_success"] = True
         # The callback gets the request's trace context, and so would a member without its own.
@@ -351,7 +359,9 @@ class Group(Generic[M, V]):
             raise
 
     async def _submit(self, io: Io, key: str | None) -> GroupHandle[M, V]:
-        if handles := await in_transaction(io, self, self._calls, key):
+        # A callback without `immediate` follows its members.
+        calls = [one for one in self._all_calls() if one is not self._callback or one._is_immediate]
+        if handles := await in_transaction(io, self, calls, key):
             return cast("GroupHandle[M, V]", handles[0])
         return await self._send(io, key)
 
@@ -379,7 +389,11 @@ def group(calls: Iterable[Call[M]], *, name: str | None = None) -> Group[M, list
         name: A group with a name is created once. If its submit is interrupted, submitting it again
             adds only the missing members.
     """
+    return Group(collect_members(calls), name, None)
+
+
+def collect_members(calls: Iterable[Call[M]]) -> list[Call[M]]:
     members = collect(calls)
-    if any("supersede" in call._fields for call in members):
-        raise ValueError("A member of a group or a wait cannot have supersede. Submit it alone.")
-    return Group(members, name, None)
+    for call in members:
+        check_way_in("Member", call._fields)
+    return members

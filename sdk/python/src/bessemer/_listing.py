@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import typing
+from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
@@ -72,56 +74,99 @@ def state_filter(state: State | Sequence[State] | None) -> dict[str, Any]:
     return {"state": listed or None, "suspended": is_suspended or None}
 
 
+class Source:
+    """The tasks of one query that have been read, and not yet returned."""
+
+    def __init__(self, query: dict[str, Any]) -> None:
+        self.query, self.has_next = query, True
+        self.tasks: deque[schemas.Task] = deque()
+
+    @property
+    def needs_page(self) -> bool:
+        return self.has_next and not self.tasks
+
+
 class Pages:
-    """Reads the tasks of one query after another, newest first."""
+    """Merges the tasks of several queries, newest first, so that one cursor continues them all."""
 
     def __init__(
-        self, io: Io, client: Client, queries: Sequence[dict[str, Any]], **common: Any
+        self,
+        io: Io,
+        client: Client,
+        queries: Sequence[dict[str, Any]],
+        limit: float = math.inf,
+        **common: Any,
     ) -> None:
-        self.io, self.client = io, client
-        self.queries = [{**query, **common} for query in queries]
-        self.previous: str | None = None
-        self.is_first = True
+        self.io, self.client, self.left = io, client, limit
+        self.sources = [Source({**query, **common}) for query in queries]
 
     @property
     def has_more(self) -> bool:
-        return bool(self.queries)
+        return self.left > 0 and any(one.has_next or one.tasks for one in self.sources)
 
     async def read(self) -> list[schemas.Task]:
-        query = {**self.queries[0], "previous": self.previous, "per_page": PAGE_TASKS_MAX}
+        """The result may be empty although more tasks follow."""
+        count = int(min(PAGE_TASKS_MAX, self.left))
+        for source in self.sources:
+            if source.needs_page:
+                await self.fill(source, count)
+        tasks: list[schemas.Task] = []
+        while len(tasks) < count and not any(one.needs_page for one in self.sources):
+            if not (heads := [one.tasks for one in self.sources if one.tasks]):
+                break
+            tasks.append(max(heads, key=lambda it: (it[0]["created_at_ms"], it[0]["id"])).popleft())
+        self.left -= len(tasks)
+        return tasks
+
+    async def fill(self, source: Source, count: int) -> None:
+        request = operations.list_tasks(**source.query, per_page=count)
         try:
-            page = await self.client._call(self.io, operations.list_tasks(**query))
+            page = await self.client._call(self.io, request)
         except Rejected as error:
             # No worker may have registered an alias or a hook yet.
-            if self.is_first or error.code != "CodeMissing":
+            if source is self.sources[0] or error.code != "CodeMissing":
                 raise
             page = {"tasks": []}
-        self.previous = page.get("next")
-        if not self.previous:
-            self.queries, self.is_first = self.queries[1:], False
-        return page["tasks"]
+        source.tasks.extend(page["tasks"])
+        source.query["previous"], source.has_next = page.get("next"), bool(page.get("next"))
+
+
+def selection(limit: int | None, after: str | None, children: bool) -> dict[str, Any]:
+    """The arguments of `Pages` for a list of jobs."""
+    if not (limit is None or (isinstance(limit, int) and limit is not True and limit >= 1)):
+        raise ValueError(f"limit must be a whole number of 1 or more, not {limit!r}")
+    if not (after is None or (isinstance(after, str) and after)):
+        raise ValueError(f"after must be the id of a task, not {after!r}")
+    query = {"jobs": True, "previous": after, "no_children": not children or None}
+    return {**query, "limit": limit or math.inf}
 
 
 def list_tasks(
     *,
     state: State | Sequence[State] | None = None,
+    limit: int | None = None,
+    after: str | None = None,
+    children: bool = True,
     client: Client | None = None,
     **filters: Unpack[Filters],
 ) -> Iterator[schemas.Task]:
     """Yields the latest try of each job that matches all of the filters, newest first.
 
     Each is a `dict` like that of `TaskHandle.status`, and `TaskHandle(task["id"])` refers to its
-    job. The jobs of a function's aliases come after its own. The token needs the permission `read`.
+    job. The token needs the permission `read`.
 
     Args:
         state: One state or several. `delayed` includes `suspended`, because a suspended task has
             the `state` `delayed`, and the field `wait`.
+        limit: The maximum number of jobs. By default, it yields all of them.
+        after: The `id` of the last job of the previous page. Only older jobs follow.
+        children: With `False`, it leaves out hooks, and the jobs that other jobs have started.
 
     Raises:
         ValueError: A filter is empty or `None`. Ignoring it would list the jobs of other keys.
     """
-    queries, states = queries_of(filters), state_filter(state)
-    pages = Pages(BLOCKING, client or default_client(), queries, jobs=True, **states)
+    queries, common = queries_of(filters), state_filter(state) | selection(limit, after, children)
+    pages = Pages(BLOCKING, client or default_client(), queries, **common)
 
     def tasks() -> Iterator[schemas.Task]:
         while pages.has_more:
@@ -133,23 +178,29 @@ def list_tasks(
 async def alist_tasks(
     *,
     state: State | Sequence[State] | None = None,
+    limit: int | None = None,
+    after: str | None = None,
+    children: bool = True,
     client: Client | None = None,
     **filters: Unpack[Filters],
 ) -> AsyncIterator[schemas.Task]:
     """Yields the latest try of each job that matches all of the filters, newest first.
 
     Each is a `dict` like that of `TaskHandle.status`, and `TaskHandle(task["id"])` refers to its
-    job. The jobs of a function's aliases come after its own. The token needs the permission `read`.
+    job. The token needs the permission `read`.
 
     Args:
         state: One state or several. `delayed` includes `suspended`, because a suspended task has
             the `state` `delayed`, and the field `wait`.
+        limit: The maximum number of jobs. By default, it yields all of them.
+        after: The `id` of the last job of the previous page. Only older jobs follow.
+        children: With `False`, it leaves out hooks, and the jobs that other jobs have started.
 
     Raises:
         ValueError: A filter is empty or `None`. Ignoring it would list the jobs of other keys.
     """
-    queries, states = queries_of(filters), state_filter(state)
-    pages = Pages(ASYNCIO, client or default_client(), queries, jobs=True, **states)
+    queries, common = queries_of(filters), state_filter(state) | selection(limit, after, children)
+    pages = Pages(ASYNCIO, client or default_client(), queries, **common)
     while pages.has_more:
         for task in await pages.read():
             yield task

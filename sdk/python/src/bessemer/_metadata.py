@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
 import zlib
 from collections.abc import Mapping
 
@@ -17,6 +18,7 @@ HEADER_KEYS = ("bessemer-0", "bessemer-1")
 # A tracestate needs a traceparent. This parent id, "bessemer" in ASCII, marks one that is no trace.
 PLACEHOLDER = "-62657373656d6572-00"
 STATE_BYTES_MAX, MEMBERS_MAX, VALUE_BYTES_MAX = 512, 32, 256
+MEMBER = re.compile(r"[a-z0-9][a-z0-9_*/@-]{0,255}=[ -<>-~]{1,256}")
 
 
 class Expendable(str):
@@ -29,6 +31,12 @@ def real_parent(traceparent: str | None) -> str | None:
 
 def placeholder_parent() -> str:
     return f"00-{os.urandom(16).hex()}{PLACEHOLDER}"
+
+
+def is_valid_state(state: str) -> bool:
+    members = [member for one in state.split(",") if (member := one.strip(" \t"))]
+    keys = {one.partition("=")[0] for one in members if MEMBER.fullmatch(one)}
+    return len(keys) == len(members) <= MEMBERS_MAX
 
 
 def foreign_members(state: str | None) -> list[str]:

@@ -66,6 +66,7 @@ def invoke_code(
     tracestate: str | None = None,
     key: str | None = None,
     accept_unknown: bool | None = None,
+    task: schemas.NewTask | None = None,
     idempotency_key: str | None = None,
 ) -> Request[bytes]:
     return Request(
@@ -82,6 +83,7 @@ def invoke_code(
             "tracestate": tracestate,
             "key": key,
             "accept_unknown": accept_unknown,
+            "task": task,
         },
         idempotency_key=idempotency_key,
         raw=True,
@@ -489,6 +491,47 @@ def cancel_schedule(
     return Request(
         "POST",
         f"/schedules/{segment(schedule)}/cancel",
+        idempotency_key=idempotency_key,
+    )
+
+
+def list_schedules(
+    *,
+    previous: str | None = None,
+    per_page: int | None = None,
+    stale: bool | None = None,
+    key: str | None = None,
+) -> Request[schemas.ListSchedulesResponse]:
+    return Request(
+        "GET",
+        "/schedules",
+        query={
+            "previous": previous,
+            "per_page": per_page,
+            "stale": stale,
+            "key": key,
+        },
+    )
+
+
+def run_schedule(
+    schedule: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.RunScheduleResponse]:
+    return Request(
+        "POST",
+        f"/schedules/{segment(schedule)}/run",
+        idempotency_key=idempotency_key,
+    )
+
+
+def delete_schedule(
+    schedule: str,
+    idempotency_key: str | None = None,
+) -> Request[schemas.DeleteScheduleResponse]:
+    return Request(
+        "DELETE",
+        f"/schedules/{segment(schedule)}",
         idempotency_key=idempotency_key,
     )
 

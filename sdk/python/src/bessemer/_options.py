@@ -5,66 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import Any, TypedDict
 
 from ._client import Client
 from ._limits import RATE, Limit
 from ._settings import LIMITS, RENAMED, SETTING_KINDS, Settings
+from ._task_options import REFUSALS, TASK_OPTION_KINDS, TaskOptions, WayIn
 from ._values import Duration, delay_milliseconds, milliseconds
 
-if TYPE_CHECKING:
-    from uuid import UUID
 
-Priority = Literal["low", "medium", "high"]
-
-
-class CallOptions(TypedDict, total=False):
-    key: str | int | UUID | None
-    """Key for per-key limits and fair turns, up to 255 bytes. Default: inside a task, that task's
-    key, but without per-key limits."""
-    delay: Duration | datetime | None
-    """Time until the task may start, up to 366 days. Seconds, a timedelta, or text such as "30s".
-    A datetime with a time zone or an HTTP date also works. Default: 0."""
-    expires: Duration | None
-    """Cancels the task if it has not started this long after the submit. Seconds, a timedelta, or
-    text such as "30s". Default: never."""
-    unique: str | int | UUID | None
-    """Returns the function's unfinished task with this value, if any, instead of creating one. Up
-    to 255 bytes. Default: none."""
-    replace: bool
-    """With `unique`, updates the waiting task, or creates a successor of the running one. Default:
-    False."""
-    supersede: int | None
-    """With `unique`, a number that grows with each newer job, such as the id of an upload. A higher
-    number cancels the older job and its children. A job with a lower number is cancelled at once,
-    and the same number returns the newest job. Default: none."""
-    cost: int | Mapping[Limit, int] | Mapping[str, int] | None
-    """What each start counts as under the function's highest rate, from 1 to 1,000,000,000. A dict
-    gives the cost under each shared limit that it names. Default: 1."""
-    delay_max: Duration | None
-    """How long after its creation `replace` can postpone a task. Seconds, a timedelta, or text such
-    as "30s". Default: 10 times the delay, from 5 minutes to 7 days."""
-    reference: str | int | None
-    """Name for `TaskHandle.find`, up to 255 bytes. A later submit takes it over. Default: none."""
-    once: str | int | None
-    """Returns the function's retained task with this value, even if it has ended, instead of
-    creating one. Default: none."""
-    accept_unknown: bool | None
-    """For `bessemer.function(name)`: if it is not registered yet, the task waits up to 7 days for
-    it, as that of an imported function does. Default: the client's setting."""
-    priority: Priority | None
-    """Priority among the project's waiting tasks. Default: the function's."""
-    pool: str | None
-    """Runner pool of the task. Default: the function's."""
-    timeout: Duration | None
-    """Maximum run time of an attempt. Seconds, a timedelta, or text such as "30s". Default: the
-    function's."""
-    label: str | None
-    """Text to filter task lists by, up to 255 bytes. Default: none."""
-    traceparent: str | None
-    """W3C trace context to continue. Default: inside a task, that task's."""
-    tracestate: str | None
-    """W3C vendor data of `traceparent`. Default: none."""
+class CallOptions(TaskOptions, total=False):
     member: str | int | None
     """Name in a group, up to 255 bytes. A group adds each name once. Default: none."""
     idempotency_key: str | None
@@ -101,19 +51,12 @@ class MessageOptions(TypedDict, total=False):
     which lasts 5 minutes."""
 
 
-IDENTIFIERS = ("key", "unique", "member", "ordering_key", "deduplication_id", "idempotency_key")
+IDENTIFIERS = ("member", "ordering_key", "deduplication_id", "idempotency_key")
 OPTION_KINDS: dict[str, str | list[str]] = {
-    **dict.fromkeys((*IDENTIFIERS, "reference", "once"), "identifier"),
-    **dict.fromkeys(("delay_max", "expiration", "expires"), "duration"),
-    "delay": "delay",
-    "supersede": "serial",
-    "cost": "cost",
-    "label": "string",
-    "traceparent": "string",
-    "tracestate": "string",
-    "replace": "flag",
+    **TASK_OPTION_KINDS,
+    **dict.fromkeys(IDENTIFIERS, "identifier"),
+    "expiration": "duration",
     "immediate": "flag",
-    "accept_unknown": "flag",
     "client": "client",
     "attributes": "dict",
 }
@@ -125,7 +68,8 @@ LOCAL_KINDS: dict[str, str | list[str]] = {
 }
 KINDS: dict[type, dict[str, str | list[str]]] = {
     Settings: {**SETTING_KINDS, **LOCAL_KINDS},
-    CallOptions: {**SETTING_KINDS, **OPTION_KINDS},
+    # An option that overrides a setting is checked as that setting is.
+    CallOptions: {**OPTION_KINDS, **SETTING_KINDS},
     MessageOptions: {**OPTION_KINDS, "priority": "count"},
 }
 PATTERNS = {
@@ -194,6 +138,14 @@ def check_supersede(fields: Mapping[str, Any]) -> None:
         raise ValueError("supersede needs unique, which names what the jobs work on.")
     if fields.get("replace") or fields.get("once"):
         raise ValueError("supersede replaces the older job and runs once. Omit replace and once.")
+
+
+def check_way_in(way: WayIn, fields: Mapping[str, Any]) -> None:
+    """Raises ValueError for the first field of a NewTask that has no meaning in this way in."""
+    for field, reason in REFUSALS[way].items():
+        # The number 0 is a value, although it equals False.
+        if (value := fields.get(field)) is not False and value not in (None, ""):
+            raise ValueError(reason)
 
 
 def given_options(fields: Mapping[str, Any]) -> dict[str, Any]:

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote, unquote
 
+from ._values import encode
+
 T = TypeVar("T")
 
 # The functions that this program defines. Their names cannot be misspelled, so their tasks wait
@@ -19,6 +21,8 @@ def segment(text: str) -> str:
 
 
 def query_text(value: object) -> str:
+    if isinstance(value, dict):
+        return segment(encode(value))
     if isinstance(value, list):
         return ",".join(map(query_text, value))
     return str(value).lower() if isinstance(value, int) else segment(str(value))
@@ -49,11 +53,24 @@ class Request(Generic[T]):
         if self.path.startswith("/codes/") and self.path.endswith("/invoke"):
             is_selected = accepts(unquote(self.path.split("/")[2]))
             return replace(self, query=self.query | flag) if is_selected else self
-        tasks = [task | flag if accepts(task.get("code", "")) else task for task in self.tasks()]
+
+        def waiting(task: dict[str, Any]) -> dict[str, Any]:
+            return task | flag if accepts(task.get("code", "")) else task
+
+        def scheduled(schedule: dict[str, Any]) -> dict[str, Any]:
+            return {**schedule, "task": waiting(schedule["task"])}
+
+        if self.path == "/schedules" and self.method == "POST":
+            return replace(self, body={"schedules": list(map(scheduled, self.body["schedules"]))})
+        if self.path.startswith("/schedules/") and self.method == "PUT":
+            return replace(self, body=scheduled(self.body))
+        tasks = list(map(waiting, self.tasks()))
         return replace(self, body={**self.body, "tasks": tasks}) if tasks else self
 
     def waiting_forms(self, accepts: Callable[[str], bool]) -> Iterator[Request[T]]:
         """The same request, first with tasks that wait, and then also with a callback that does."""
+        if isinstance(self.body, dict) and "outbox" in self.body:
+            return  # Its writer has decided, so that every sender sends the same request.
         if (request := self.with_accept_unknown(accepts)) != self:
             yield request
         callback = self.path == "/task-groups" and self.body and self.body.get("then")

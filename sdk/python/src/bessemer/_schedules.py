@@ -8,34 +8,39 @@ the definitions that imports have applied, so that an earlier release does not r
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from datetime import datetime, timedelta, tzinfo
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, cast
 
 from . import _operations as operations
-from . import _postponed, _releases
+from . import _releases
 from . import _schemas as schemas
 from ._client import Client
 from ._context import default_client
-from ._errors import ConfigurationError, Rejected
+from ._errors import ConfigurationError, Error, Rejected
 from ._groups import digest
 from ._io import ASYNCIO, BLOCKING, Io, run
-from ._options import KINDS, api_fields
-from ._postponed import Change
+from ._options import KINDS, api_fields, check_way_in
 from ._request import Request
-from ._tasks import Call
+from ._tasks import Call, TaskHandle
 from ._values import Duration
 
 if TYPE_CHECKING:
+    from uuid import UUID
+
     from typing_extensions import Unpack
+
+Change = Callable[[Io], Coroutine[Any, Any, None]]
 
 REFERENCE = "bessemer.schedule."
 EARLIER, EARLIER_MAX = "/imports", 16
 DAY_MS = 86_400_000
 # The first is the cluster's maximum, and the second outlasts its memory of an ended schedule.
 REMEMBERED_MS, DELETED_MS = 366 * DAY_MS, 8 * DAY_MS
-# The cluster does not store these fields of a scheduled task.
-UNSTORED = ("traceparent", "tracestate", "accept_unknown")
+PAGE_SCHEDULES_MAX = 100
+# How often in a day one definition can be erased and set again.
+ERASURES_MAX = 100
+LIVE = ("active", "paused")
 DEFAULTS = {"time_zone": "UTC", "overlap": "allow", "catch_up": "one", "delay_ms": 0}
 FALLBACKS = {"pool": "default", "timeout_ms": 3_600_000}
 
@@ -92,20 +97,25 @@ def definition(schedule: Mapping[str, Any]) -> dict[str, Any]:
     return {
         name: value
         for name, value in fields.items()
-        if name not in UNSTORED and value not in (None, "", DEFAULTS.get(name))
+        if value is not False and value not in (None, "", DEFAULTS.get(name))
     }
 
 
 def matches(found: schemas.Schedule, body: Mapping[str, Any]) -> bool:
     """The cluster shows an omitted field as its fallback, so both of them count as the same."""
     stored, wanted = definition(found), definition(body)
-    # An update without a start keeps the stored one.
-    implied = {**FALLBACKS, "start_at_ms": stored.get("start_at_ms")}
+    # An update without a start keeps the stored one, and the client adds `accept_unknown` itself.
+    implied = FALLBACKS | {name: stored.get(name) for name in ("start_at_ms", "accept_unknown")}
     return {**implied, **stored} == {**implied, **wanted}
 
 
 def deletion_mark(found: schemas.Schedule | None) -> str:
     return f"deleted {found['id'] if found else ''}"
+
+
+class ScheduleFilters(TypedDict, total=False):
+    key: str | int | UUID
+    """Only the schedules whose tasks have this key."""
 
 
 class Schedule:
@@ -132,7 +142,11 @@ class Schedule:
 
         Args:
             call: What each run submits, from `Function.call`. Its arguments can have at most 64
-                KiB, and it cannot have the options `idempotency_key`, `member` or `client`.
+                KiB. As in a submit, an imported function need not be registered yet.
+
+        Raises:
+            ValueError: The call has `idempotency_key`, `member`, another `client` or a trace
+                context, or the schedule repeats and the call has `once` or `supersede`.
         """
         run(self._set(BLOCKING, call, timing))
 
@@ -145,7 +159,11 @@ class Schedule:
 
         Args:
             call: What each run submits, from `Function.call`. Its arguments can have at most 64
-                KiB, and it cannot have the options `idempotency_key`, `member` or `client`.
+                KiB. As in a submit, an imported function need not be registered yet.
+
+        Raises:
+            ValueError: The call has `idempotency_key`, `member`, another `client` or a trace
+                context, or the schedule repeats and the call has `once` or `supersede`.
         """
         await self._set(ASYNCIO, call, timing)
 
@@ -165,19 +183,39 @@ class Schedule:
 
     def pause(self) -> None:
         """Skips the schedule's runs until it is resumed. Its tasks continue."""
-        run(self._change(BLOCKING, self._pause))
+        run(self._send(BLOCKING, operations.pause_schedule(self.name)))
 
     async def apause(self) -> None:
         """Skips the schedule's runs until it is resumed. Its tasks continue."""
-        await self._change(ASYNCIO, self._pause)
+        await self._send(ASYNCIO, operations.pause_schedule(self.name))
 
     def resume(self) -> None:
         """Ends a pause. Skipped runs are not repeated."""
-        run(self._change(BLOCKING, self._resume))
+        run(self._send(BLOCKING, operations.resume_schedule(self.name)))
 
     async def aresume(self) -> None:
         """Ends a pause. Skipped runs are not repeated."""
-        await self._change(ASYNCIO, self._resume)
+        await self._send(ASYNCIO, operations.resume_schedule(self.name))
+
+    def run(self) -> TaskHandle[Any]:
+        """Submits the schedule's call now, without its `delay`, even if the schedule is paused.
+
+        The planned runs do not change. With `unique`, the handle may be that of an earlier task.
+
+        Raises:
+            Rejected: The schedule does not exist, or its `overlap` forbids a second task.
+        """
+        return run(self._run(BLOCKING))
+
+    async def arun(self) -> TaskHandle[Any]:
+        """Submits the schedule's call now, without its `delay`, even if the schedule is paused.
+
+        The planned runs do not change. With `unique`, the handle may be that of an earlier task.
+
+        Raises:
+            Rejected: The schedule does not exist, or its `overlap` forbids a second task.
+        """
+        return await self._run(ASYNCIO)
 
     def delete(self) -> None:
         """Cancels the schedule's future runs, if it exists. Its tasks continue."""
@@ -204,22 +242,15 @@ class Schedule:
         found = await self._read(io)
         return found if found and found["state"] != "cancelled" else None
 
-    async def _change(self, io: Io, change: Change, code: str = "") -> None:
-        """Applies the change, unless it must wait until the worker has registered `code`."""
-        if _postponed.follow(self.name, change):
-            return
-        try:
-            await change(io)
-        except Rejected as error:
-            if not (error.code == "CodeMissing" and _postponed.will_register(code)):
-                raise
-            _postponed.begin(self.name, change)
+    async def _run(self, io: Io) -> TaskHandle[Any]:
+        created = await self._send(io, operations.run_schedule(self.name))
+        return TaskHandle(created["id"], client=self._client)
 
-    async def _replace(self, io: Io, fingerprint: str, change: Change, code: str = "") -> None:
-        """As `_change`, unless an import would restore a definition that has been replaced."""
+    async def _replace(self, io: Io, fingerprint: str, change: Change) -> None:
+        """Applies the change, unless an import would restore a definition that was replaced."""
         if not _releases.is_importing():
             _releases.CHANGES.pop(self.name, None)
-            return await self._change(io, change, code)
+            return await change(io)
 
         async def imported(io: Io) -> list[str]:
             return (await self._recall(io, EARLIER) or "").split()
@@ -231,15 +262,9 @@ class Schedule:
             await self._remember(io, listed, REMEMBERED_MS, EARLIER)
 
         is_skipped = fingerprint in (await imported(io))[:-1]
-        _releases.remember(self.name, lambda: run(self._change(BLOCKING, apply, code)), is_skipped)
+        _releases.remember(self.name, lambda: run(apply(BLOCKING)), is_skipped)
         if not is_skipped:
-            await self._change(io, apply, code)
-
-    async def _pause(self, io: Io) -> None:
-        await self._send(io, operations.pause_schedule(self.name))
-
-    async def _resume(self, io: Io) -> None:
-        await self._send(io, operations.resume_schedule(self.name))
+            await apply(io)
 
     async def _delete(self, io: Io) -> None:
         await self._send(io, operations.cancel_schedule(self.name), "ScheduleMissing")
@@ -266,8 +291,6 @@ class Schedule:
             raise TypeError(f"Expected function.call(...), not {type(call).__name__}.")
         if call._key or call._member or call._client not in (None, self._client):
             raise ValueError("A scheduled call cannot have an idempotency_key, member or client.")
-        if "supersede" in call._fields:
-            raise ValueError('A scheduled call cannot have supersede. Set overlap="replace".')
         if isinstance(zone := timing.get("time_zone"), tzinfo):
             timing = {**timing, "time_zone": zone_name(zone)}
         task = call._task()
@@ -275,8 +298,9 @@ class Schedule:
         body: Any = {"name": self.name, "task": task, **api_fields(timing, Timing)}
         if not body.keys() & {"every_ms", "cron", "start_at_ms"}:
             raise ValueError("A schedule needs every, cron or start_at.")
+        check_way_in("Schedule" if body.keys() & {"every_ms", "cron"} else "OneTimeSchedule", task)
         fingerprint = digest(definition(body))
-        await self._replace(io, fingerprint, lambda io: self._define(io, body), call._code)
+        await self._replace(io, fingerprint, lambda io: self._define(io, body))
 
     async def _define(self, io: Io, body: Any) -> None:
         found, remembered = await self._read(io), await self._recall(io)
@@ -285,7 +309,7 @@ class Schedule:
         can_end = body.keys() & {"runs_max", "end_at_ms"} or not body.keys() & {"every_ms", "cron"}
         is_remembered = bool(can_end) and remembered == fingerprint
         has_finished = is_remembered or (is_same and remembered != deletion_mark(found))
-        if state in ("active", "paused"):
+        if state in LIVE:
             if not (is_same and remembered == fingerprint):
                 # An unchanged schedule may have its last run before the update arrives.
                 expected = "TimetableInvalid" if is_same else None
@@ -296,9 +320,80 @@ class Schedule:
             await self._remember(io, fingerprint, REMEMBERED_MS)
 
     async def _create(self, io: Io, body: Any, predecessor: object) -> None:
-        # Processes that start together share the key. The name alone would not stop a second
-        # schedule, because the first one may end at once.
-        key = f"schedule-{digest([predecessor, body])}"
-        create = operations.create_schedules({"schedules": [body]}, key)
-        if not await self._send(io, create, "ScheduleNameTaken"):
-            await self._send(io, operations.update_schedule(self.name, body))
+        for _ in range(ERASURES_MAX + 1):
+            # Processes that start together share the key. The name alone would not stop a second
+            # schedule, because the first one may end at once.
+            key = f"schedule-{digest([predecessor, body])}"
+            create = operations.create_schedules({"schedules": [body]}, key)
+            if not (created := await self._send(io, create, "ScheduleNameTaken")):
+                await self._send(io, operations.update_schedule(self.name, body))
+                return
+            if await self._read(io):
+                return
+            predecessor = created["ids"][0]  # The key has found a schedule that was erased since.
+        raise Error(
+            f"The schedule {self.name} was erased over {ERASURES_MAX} times in a day. "
+            "Use another name."
+        )
+
+
+async def erase_schedule(io: Io, client: Client, found: schemas.Schedule) -> bool:
+    """Deletes the schedule with its payload. Returns False if it was already gone."""
+    schedule = Schedule(found.get("name") or found["id"], client=client)
+    # Otherwise the next `set` would take it for one that has had its last run.
+    if found["state"] in LIVE and await schedule._recall(io):
+        await schedule._remember(io, deletion_mark(None), DELETED_MS)
+    request = operations.delete_schedule(found["id"])
+    return await schedule._send(io, request, "ScheduleMissing") is not None
+
+
+async def read_schedules(io: Io, client: Client, key: str | None) -> list[schemas.Schedule]:
+    """Includes the cancelled ones. The project's quota of schedules bounds the list."""
+    found: list[schemas.Schedule] = []
+    previous = None
+    while True:
+        request = operations.list_schedules(key=key, previous=previous, per_page=PAGE_SCHEDULES_MAX)
+        page = await client._call(io, request)
+        found += page["schedules"]
+        if not (previous := page.get("next")):
+            return found
+
+
+async def listed_schedules(
+    io: Io, client: Client | None, filters: ScheduleFilters
+) -> list[schemas.Schedule]:
+    for name, value in filters.items():
+        if name != "key":
+            raise TypeError(f"Unknown filter {name!r}. The only filter is key.")
+        if value is None or value == "":
+            raise ValueError(f"The filter key cannot be {value!r}.")
+    key = str(filters["key"]) if filters else None
+    found = await read_schedules(io, client or default_client(), key)
+    return [one for one in found if one["state"] != "cancelled"]
+
+
+def list_schedules(
+    *, client: Client | None = None, **filters: Unpack[ScheduleFilters]
+) -> Iterator[schemas.Schedule]:
+    """Yields the project's schedules, oldest first, each as `Schedule.status` returns it.
+
+    The token needs the permission `read`.
+
+    Raises:
+        ValueError: The key is empty or `None`. Ignoring it would list the schedules of other keys.
+    """
+    return iter(run(listed_schedules(BLOCKING, client, filters)))
+
+
+async def alist_schedules(
+    *, client: Client | None = None, **filters: Unpack[ScheduleFilters]
+) -> AsyncIterator[schemas.Schedule]:
+    """Yields the project's schedules, oldest first, each as `Schedule.status` returns it.
+
+    The token needs the permission `read`.
+
+    Raises:
+        ValueError: The key is empty or `None`. Ignoring it would list the schedules of other keys.
+    """
+    for schedule in await listed_schedules(ASYNCIO, client, filters):
+        yield schedule

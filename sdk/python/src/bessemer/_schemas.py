@@ -43,6 +43,12 @@ class NewTask(TypedDict):
     checked_arguments: NotRequired[bool | None]
 
 
+class OutboxRow(TypedDict):
+    written_at_us: int
+    writer: NotRequired[str | None]
+    caller_key: NotRequired[str | None]
+
+
 class Attempt(TypedDict):
     number: int
     runner: str
@@ -265,10 +271,39 @@ class StreamUrl(TypedDict):
     expires_at_ms: int
 
 
+class NewTaskOutput(TypedDict):
+    code: str
+    payload: NotRequired[str]
+    payload_base64: NotRequired[str]
+    priority: NotRequired[Literal["low", "medium", "high"]]
+    timeout_ms: NotRequired[int]
+    delay_ms: int
+    pool: str
+    label: str
+    traceparent: str
+    tracestate: str
+    unique: NotRequired[str]
+    replace: NotRequired[bool]
+    delay_max_ms: NotRequired[int]
+    expires_ms: NotRequired[int]
+    reference: NotRequired[str]
+    once: NotRequired[str]
+    retry_of: NotRequired[str]
+    key: NotRequired[str]
+    accept_unknown: NotRequired[bool]
+    inherited_key: NotRequired[str]
+    early_id: NotRequired[str]
+    supersede: NotRequired[int]
+    cost: NotRequired[int]
+    limit_costs: NotRequired[dict[str, int]]
+    checked_arguments: NotRequired[bool]
+
+
 class TaskDestinationOutput(TypedDict):
     queue: NotRequired[str]
     code: NotRequired[str]
     pool: NotRequired[str]
+    task: NotRequired[NewTaskOutput]
 
 
 class TaskGroup(TypedDict):
@@ -308,6 +343,7 @@ class TaskDestination(TypedDict):
     queue: NotRequired[str | None]
     code: NotRequired[str | None]
     pool: NotRequired[str | None]
+    task: NotRequired[NewTask | None]
 
 
 class NewTaskGroupMember(TypedDict):
@@ -441,34 +477,6 @@ class NewSchedule(TypedDict):
     name: NotRequired[str | None]
 
 
-class NewTaskOutput(TypedDict):
-    code: str
-    payload: NotRequired[str]
-    payload_base64: NotRequired[str]
-    priority: NotRequired[Literal["low", "medium", "high"]]
-    timeout_ms: NotRequired[int]
-    delay_ms: int
-    pool: str
-    label: str
-    traceparent: str
-    tracestate: str
-    unique: NotRequired[str]
-    replace: NotRequired[bool]
-    delay_max_ms: NotRequired[int]
-    expires_ms: NotRequired[int]
-    reference: NotRequired[str]
-    once: NotRequired[str]
-    retry_of: NotRequired[str]
-    key: NotRequired[str]
-    accept_unknown: NotRequired[bool]
-    inherited_key: NotRequired[str]
-    early_id: NotRequired[str]
-    supersede: NotRequired[int]
-    cost: NotRequired[int]
-    limit_costs: NotRequired[dict[str, int]]
-    checked_arguments: NotRequired[bool]
-
-
 class Schedule(TypedDict):
     id: str
     task: NotRequired[NewTaskOutput]
@@ -513,6 +521,19 @@ class CancelScheduleResponse(TypedDict):
     pass
 
 
+class ListSchedulesResponse(TypedDict):
+    schedules: list[Schedule]
+    next: NotRequired[str]
+
+
+class RunScheduleResponse(TypedDict):
+    id: str
+
+
+class DeleteScheduleResponse(TypedDict):
+    pass
+
+
 class DeadLetter(TypedDict):
     queue: str
     max_reservations: int
@@ -523,6 +544,7 @@ class QueueWorkerOutput(TypedDict):
     pool: str
     timeout_ms: NotRequired[int]
     batch: NotRequired[int]
+    task: NotRequired[NewTaskOutput]
 
 
 class SubscriberOutput(TypedDict):
@@ -535,6 +557,7 @@ class SubscriberOutput(TypedDict):
     delivered_on_202: NotRequired[bool]
     webhook_id: NotRequired[Literal["unique", "message_id"]]
     paused: NotRequired[bool]
+    task: NotRequired[NewTaskOutput]
 
 
 class PushSettings(TypedDict):
@@ -614,6 +637,7 @@ class QueueWorker(TypedDict):
     pool: NotRequired[str | None]
     timeout_ms: NotRequired[int | None]
     batch: NotRequired[int | None]
+    task: NotRequired[NewTask | None]
 
 
 class Subscriber(TypedDict):
@@ -626,6 +650,7 @@ class Subscriber(TypedDict):
     delivered_on_202: NotRequired[bool | None]
     webhook_id: NotRequired[Literal["unique", "message_id"] | None]
     paused: NotRequired[bool | None]
+    task: NotRequired[NewTask | None]
 
 
 class PushPatch(TypedDict):
@@ -774,6 +799,7 @@ class SendOutboxRowsResponse(TypedDict):
 class OutboxSubmit(TypedDict):
     key: str
     tasks: list[NewTask]
+    outbox: NotRequired[OutboxRow | None]
 
 
 class KeySettingsOutput(TypedDict):
@@ -812,6 +838,7 @@ class BulkDeleteTasksResponse(TypedDict):
 
 class SubmitTasksRequest(TypedDict):
     tasks: list[NewTask]
+    outbox: NotRequired[OutboxRow | None]
 
 
 class RetryTaskRequest(TypedDict):
@@ -866,11 +893,13 @@ class CreateTaskGroupRequest(TypedDict):
     callback_on_success: NotRequired[bool | None]
     then_accept_unknown: NotRequired[bool | None]
     then_inherited_key: NotRequired[str | None]
+    outbox: NotRequired[OutboxRow | None]
 
 
 class AddTaskGroupMembersRequest(TypedDict):
     tasks: list[NewTaskGroupMember]
     seal: NotRequired[bool | None]
+    outbox: NotRequired[OutboxRow | None]
 
 
 class ReadReferencesRequest(TypedDict):

@@ -19,10 +19,11 @@ from ._codec import check_flat, is_packed, pack, unpack
 from ._config import is_in_task
 from ._context import ATTEMPT, Attempt, current
 from ._errors import GroupFailed, Mismatch, StepError, TaskFailed, WaitTimeout, unfit
+from ._groups import collect_members
 from ._io import ASYNCIO, BLOCKING, Io, run
 from ._journal import Journal, Suspended, check_name, uses_django
 from ._request import Request
-from ._tasks import Call, collect
+from ._tasks import Call
 from ._values import Delay, delay_milliseconds, encode
 
 if TYPE_CHECKING:
@@ -377,7 +378,7 @@ async def await_signal(name: str, timeout: Delay | None = None, *, type: Any = N
 async def child_results(
     io: Io, name: str, calls: Iterable[Call[Any]], timeout: Delay | None, with_failures: bool
 ) -> list[Any]:
-    children = collect(calls)
+    children = collect_members(calls)
     if any(call._client for call in children):
         raise StepError(f"The calls of {name!r} use the task's token. Remove the option client.")
     journal = journal_for(name, "tasks")

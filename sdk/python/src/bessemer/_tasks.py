@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 V = TypeVar("V", covariant=True)
 
-INVOKE_OPTIONS = {"priority", "timeout_ms", "pool", "label", "key", "traceparent", "tracestate"}
 ERRORS_READ_MAX, ERRORS_SECONDS_MAX = 100, 5
 
 
@@ -501,14 +500,14 @@ class Call(Generic[V]):
         return await self._submit(ASYNCIO)
 
     def invoke(self, timeout: Duration | None = None) -> V:
-        """Creates a task and waits for its result, in one request where the options allow it.
+        """Creates a task and waits for its result, in one request.
 
         The timeout and the errors are those of `TaskHandle.result`.
         """
         return run(self._invoke(BLOCKING, timeout))
 
     async def ainvoke(self, timeout: Duration | None = None) -> V:
-        """Creates a task and waits for its result, in one request where the options allow it.
+        """Creates a task and waits for its result, in one request.
 
         The timeout and the errors are those of `TaskHandle.result`.
         """
@@ -536,7 +535,7 @@ class Call(Generic[V]):
     async def _invoke(self, io: Io, timeout: Duration | None) -> V:
         wait = Wait(io, common_client([self]), timeout)
         with submitting([self], wait.client) as (call,):
-            if Client._substitute or not call._fields.keys() <= INVOKE_OPTIONS:
+            if Client._substitute:
                 return await (await call._send(io, wait.client))._result(wait)
             try:
                 body = await call._invoke_code(io, wait)
@@ -548,8 +547,14 @@ class Call(Generic[V]):
     async def _invoke_code(self, io: Io, wait: Wait) -> bytes:
         code, payload = self._code, self._payload.encode()
         request = operations.invoke_code(
-            code, payload, wait_ms=wait.poll_ms(), idempotency_key=self._key, **self._fields
+            code, payload, wait_ms=wait.poll_ms(), idempotency_key=self._key
         )
+        # Nodes of earlier releases know only the options that have their own parameters.
+        if self._fields.keys() <= request.query.keys():
+            request.query.update(self._fields)
+        else:
+            task = self._task().items()
+            request.query["task"] = {name: value for name, value in task if name != "payload"}
         response = await wait.client._send(io, request, wait.request_deadline())
         report_ids([self], [response.headers.get("bessemer-task-id", "")])
         while response.status == 202:

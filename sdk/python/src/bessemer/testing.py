@@ -7,7 +7,7 @@ all clients in the process, and differs from a cluster in these ways:
 - It cannot interrupt a running function. It refuses a cancelled one's steps and submits instead.
 - `wait_tasks` runs the children inside the call, and suspends the job only if one of them waits.
 - A batch has only items of one group or one `submit_all`, and never waits. Retries run alone.
-- It stores schedules, but never runs them.
+- It stores schedules, but runs one only for `Schedule.run`.
 - Using a queue or retrying a job by hand raises an error.
 - `soft_timeout` interrupts a synchronous function only if that runs in the main thread.
 """

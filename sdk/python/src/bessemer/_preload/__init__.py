@@ -10,7 +10,7 @@ import json
 import os
 import sys
 
-from .. import _postponed
+from .. import _releases
 from .._config import DESCRIBING
 from .parent import Lifecycle, Parent
 
@@ -45,7 +45,7 @@ def select(lifecycle: Lifecycle | None = None) -> None:
     assert offered
     is_selected, offered.lifecycle = True, lifecycle or offered.lifecycle
     if os.environ.pop(DESCRIBING, None):
-        _postponed.resume()
+        _releases.start_watching()
 
 
 def serve_if_selected() -> None:

@@ -13,6 +13,7 @@ from celery.beat import BeatLazyFunc
 from kombu import serialization
 from kombu.utils.functional import maybe_list
 
+from .._options import check_way_in, given_options
 from . import _checks, _internals, _message, _names, _options
 
 REMEDY = "Change it, or run `celery beat` instead of --beat."
@@ -157,6 +158,7 @@ def call(app: Any, entry: dict[str, Any]) -> dict[str, Any]:
     options.update(entry.get("options") or {})
     options = {option: value for option, value in options.items() if value is not None}
     own = _options.resolve(task, options.pop("bessemer", {}), args, kwargs)
+    check_way_in("Schedule", own)
     if unknown := options.keys() - OPTIONS:
         raise unsupported(f"The option {min(unknown)}")
     if check_arguments := task and task.typing and _internals.argument_checker(task):
@@ -164,8 +166,8 @@ def call(app: Any, entry: dict[str, Any]) -> dict[str, Any]:
     options = app.amqp.router.route(options, name, args, kwargs, task)
     queue = queue_name(app, options)
     fields = {
-        "overlap": "skip" if own.pop("unique", None) else "allow",
-        **own,
+        "overlap": "skip" if own.get("unique") and not own.get("replace") else "allow",
+        **manifest_options(own),
         "code": _names.code_name(app, name),
         "payload": payload(app, args, kwargs, options, queue),
         "pool": _names.pool_name(queue),
@@ -175,6 +177,14 @@ def call(app: Any, entry: dict[str, Any]) -> dict[str, Any]:
         if options.get(option):
             fields[key] = duration(options[option], option)
     return fields
+
+
+def manifest_options(fields: dict[str, Any]) -> dict[str, Any]:
+    """Fields of NewTask, with the keys and values of the manifest."""
+    return {
+        name: duration(value, name) if f"{name}_ms" in fields else value
+        for name, value in given_options(fields).items()
+    }
 
 
 def queue_name(app: Any, route: dict[str, Any]) -> str:

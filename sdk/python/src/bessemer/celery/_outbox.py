@@ -68,9 +68,5 @@ def write(request: Request[Any]) -> None:
     from ..outbox._limits import check_limits
     from ..outbox._work import Prepared
 
-    for task in request.tasks():
-        # A sender would drop an expired task, but its result and its chord must become revoked.
-        # The worker checks the expiry too.
-        task.pop("expires_ms", None)
     check_limits([request])
     write_row(Prepared([request], None, False), default_client(), None)

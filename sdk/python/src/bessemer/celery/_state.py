@@ -56,8 +56,8 @@ class Call:
     retries: int = 0
     is_referenced: bool = True
     """Whether `id` is the task's reference. A task from a schedule or the CLI has none."""
-    options: dict[str, str] = field(default_factory=dict)
-    """Its `key`, `unique` and `label`, which a retry keeps."""
+    options: dict[str, Any] = field(default_factory=dict)
+    """The fields of NewTask from its option `bessemer`, which a retry keeps."""
     result: Any = None
     """The task's result in the cluster, as bytes or a JSON value. The backend sets it."""
     is_first_run: bool = False

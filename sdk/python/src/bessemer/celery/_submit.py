@@ -19,6 +19,7 @@ from .._batches import ITEMS_MAX, split
 from .._context import current
 from .._errors import Rejected
 from .._io import BLOCKING, run
+from .._metadata import foreign_members, is_valid_state
 from . import _errors, _message, _names, _outbox, _replacement, _state, _successor
 
 PAYLOAD_BYTES_MAX = 1 << 20
@@ -27,6 +28,9 @@ EXPIRY_MS_MAX = 366 * 86_400_000
 # The members of a slow generator start before it is exhausted.
 BATCH_SECONDS_MAX = 0.1
 TRACEPARENT = re.compile("00-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")
+# With these, an existing task can stand for a new one.
+MERGING = ("unique", "once")
+UNIQUE_FIELDS = ("unique", "replace", "delay_max_ms", "supersede")
 SMALLER = "Store large data elsewhere and pass its id, or set the task's compression."
 
 
@@ -140,6 +144,9 @@ def new_task(app: Any, payload: dict[str, Any], pool: str) -> dict[str, Any]:
     }
     if TRACEPARENT.fullmatch(str(headers.get("traceparent"))):
         task["traceparent"] = headers["traceparent"]
+        state = ",".join(foreign_members(str(headers.get("tracestate") or "")))
+        if state and is_valid_state(state):
+            task["tracestate"] = state
     return task
 
 
@@ -154,7 +161,8 @@ def publish(app: Any, payload: dict[str, Any], pools: list[str]) -> None:
     is_own_id = call is not None and call.id == payload["id"]
     for pool in pools:
         task = new_task(app, payload, pool)
-        if key := _state.next_once(payload["task"]):
+        # A task with its own `once` or `supersede` is created only once without this value.
+        if (key := _state.next_once(payload["task"])) and not task.keys() & {"once", "supersede"}:
             task["once"] = _names.fit(key)
         if pending := BATCH.get():
             pending.add(app, task)
@@ -180,10 +188,13 @@ def send_retry(app: Any, call: _state.Call, payload: dict[str, Any], pool: str |
         del task["reference"]
     if call.has_ended:
         task["once"] = f"{call.task_id}/retry"
+        # The same number would find the ended task, and newer arguments must not be replaced.
+        for name in "supersede", "replace", "delay_max_ms":
+            task.pop(name, None)
     else:
         task["retry_of"] = call.task_id
-        # A retry inherits the first, and the worker checks the second.
-        for name in "unique", "expires_ms":
+        # A retry inherits the identity of its job, and the worker checks the expiry.
+        for name in *UNIQUE_FIELDS, "once", "expires_ms":
             task.pop(name, None)
     # The retry may start at once, and the stream then takes no more items of this task.
     run(current()._outlet.flush(BLOCKING))
@@ -217,4 +228,4 @@ def send(app: Any, tasks: list[Any]) -> None:
             raise
     if (existing := EXISTING.get()) is not None:
         found = zip(tasks, response["ids"], response.get("existed", ()))
-        existing.extend(id for task, id, existed in found if existed and "unique" in task)
+        existing.extend(id for task, id, existed in found if existed and task.keys() & MERGING)

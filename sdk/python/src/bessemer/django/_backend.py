@@ -25,8 +25,9 @@ from .._codec import envelope
 from .._context import default_client
 from .._eager import EagerClient
 from .._functions import EXTRA_POOLS
-from .._options import Priority, code_settings
+from .._options import code_settings
 from .._settings import Settings
+from .._task_options import Priority
 from .._values import decode
 from . import _submits
 from ._api import BaseTaskBackend, api_of, calling_api

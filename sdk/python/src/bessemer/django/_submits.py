@@ -1,14 +1,13 @@
 """Makes a submit part of the caller's transaction.
 
-The submit is written to the outbox of that transaction's database. Without an outbox there, or
-with an option that a row cannot hold, it is sent at the commit. With several open transactions,
-it waits for all of them, and is written in the one that ends last.
+The submit is written to the outbox of that transaction's database. Without an outbox there, it is
+sent at the commit. With several open transactions, it waits for all of them, and is written in the
+one that ends last.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -21,7 +20,8 @@ from .._client import Client
 from .._functions import defined
 from .._io import ASYNCIO, Io
 from .._tasks import common_client
-from ..outbox._format import NotCarried, Row
+from ..outbox._format import Row
+from ..outbox._table import MYSQL
 from ..outbox._work import Batch, Prepared, calls_of, prepare
 from ..outbox._writer import Wait, wait_blocking
 from ._commits import Callback, is_open, open_connections, where_open
@@ -60,12 +60,14 @@ class Submission:
         """Raises now, while the transactions can be rolled back, whatever would fail later."""
         among = without_unused(among, target_of)
         targets = [target_of(one, is_required=self.needs_outbox) for one in among]
-        if self.needs_outbox:
+        if any(targets):
             self.row = self.prepared.row()
-        elif any(targets):
-            with contextlib.suppress(NotCarried):
-                row = self.prepared.row()
-                self.row = row if len(row.body) <= ROW_BYTES_MAX else None
+            is_mysql = any(one and one.table.vendor in MYSQL for one in targets)
+            if is_mysql and not self.needs_outbox and len(self.row.body) > ROW_BYTES_MAX:
+                raise ValueError(
+                    f"The submit needs an outbox row of {len(self.row.body):,} bytes, and the "
+                    f"limit on MySQL is {ROW_BYTES_MAX:,}. Split it into several submits."
+                )
         self.prepared.follow(self.is_rolled_back)
         if len(among) == 1:
             return self.write(among[0], targets[0])

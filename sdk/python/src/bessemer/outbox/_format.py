@@ -4,39 +4,27 @@ from __future__ import annotations
 
 import json
 import os
+import threading
 import time
 from collections.abc import Sequence, Set
 from typing import Any, NamedTuple
 
-from .._client import LOG
+from .._batches import batch_key
+from .._client import LOG, header_value
+from .._context import Attempt
+from .._options import check_way_in
 from .._request import Request, segment
+from .._task_options import OUTBOX_FIELDS
 
-VERSIONS = (1, 2)
-# Only a row with one of these or an inherited key has version 2.
-NEWER_FIELDS = {"early_id", "checked_arguments", "supersede", "cost", "limit_costs"}
+VERSION = 3
+VERSIONS = (1, 2, VERSION)
 KEY_PREFIX = "bessemer-outbox:"
 
-TASK_FIELDS = {
-    *("code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"),
-    *("traceparent", "tracestate", "accept_unknown", "inherited_key"),
-    *("checked_arguments", "cost", "limit_costs"),
-}
-SINGLE_FIELDS = {*TASK_FIELDS, "expires_ms", "unique", "supersede", "once", "reference", "early_id"}
-MEMBER_FIELDS = {*TASK_FIELDS, "name"}
+NEW_TASK_FIELDS = {"code", "payload", *OUTBOX_FIELDS}
+MEMBER_FIELDS = {*NEW_TASK_FIELDS, "name"}
 GROUP_FIELDS = {
-    *("name", "tasks", "seal"),
-    *("then", "then_payload", "then_inherited_key", "callback_on_success"),
-}
-UNORDERED = (
-    "Rows are sent in any order, so a late one could overwrite newer arguments. "
-    "To let the newest job win, use supersede."
-)
-REASONS = {
-    "replace": UNORDERED,
-    "delay_max": UNORDERED,
-    "expires": "Leaving an expired member out would change the group's results.",
-    "idempotency_key": "The row's id is the key. Use once or unique to merge separate submits.",
-    "client": "A sweeper sends with its own client. Set the default with bessemer.configure().",
+    *("name", "tasks", "seal", "callback_on_success"),
+    *("then", "then_payload", "then_inherited_key", "then_accept_unknown"),
 }
 
 
@@ -69,13 +57,22 @@ def now_ms() -> int:
     return int(time.time() * 1000)
 
 
-class NotCarried(ValueError):
-    """A row cannot hold this field, although a direct submit may."""
+class Clock:
+    """Microseconds since the Unix epoch, which increase strictly within this process."""
+
+    def __init__(self) -> None:
+        self.last_us, self.lock = 0, threading.Lock()
+
+    def next_us(self) -> int:
+        with self.lock:
+            self.last_us = max(time.time_ns() // 1000, self.last_us + 1)
+            return self.last_us
 
 
-def not_allowed(name: str, place: str = "") -> NotCarried:
-    name = name.removesuffix("_ms")
-    return NotCarried(f"An outbox does not take {name!r}{place}. {REASONS.get(name, '')}".strip())
+CLOCK = Clock()
+if hasattr(os, "register_at_fork"):
+    # Another thread may have held the lock.
+    os.register_at_fork(after_in_child=lambda: setattr(CLOCK, "lock", threading.Lock()))
 
 
 def with_inherited_key(body: dict[str, Any], key: str) -> dict[str, Any]:
@@ -83,24 +80,27 @@ def with_inherited_key(body: dict[str, Any], key: str) -> dict[str, Any]:
     return {**body, "tasks": tasks, **({"then_inherited_key": key} if body.get("then") else {})}
 
 
-def new_row(project: str, requests: Sequence[Request[Any]], key: str | None = None) -> Row:
-    """`key` is that of the writing task. Raises NotCarried for a request that a sender refuses."""
-    bodies = [with_inherited_key(one.body, key) if key else one.body for one in requests]
-    tasks = [task for request in requests for task in request.tasks()]
-    early_ids = [task["early_id"] for task in tasks if "early_id" in task]
-    is_newer = any(task.keys() & NEWER_FIELDS for task in tasks)
-    version = 1 if bodies == [one.body for one in requests] and not is_newer else 2
+def new_row(
+    project: str, requests: Sequence[Request[Any]], writer: Attempt, caller_key: str | None
+) -> Row:
+    """Raises ValueError for a request that a sender would refuse."""
+    written_at_us, stored = CLOCK.next_us(), []
+    for index, one in enumerate(requests):
+        origin: dict[str, Any] = {"written_at_us": written_at_us}
+        if writer._id:
+            origin["writer"] = writer._id
+        if caller_key:  # The same text as in the header of a direct submit.
+            origin["caller_key"] = header_value(batch_key(caller_key, index))
+        body = with_inherited_key(one.body, writer.key) if writer.key else one.body
+        trace = {"trace": one.trace} if one.trace else {}
+        stored.append({"path": one.path[1:], "body": {**body, "outbox": origin}, **trace})
+    check_requests(stored, VERSION)
+    early_ids = [task["early_id"] for one in requests for task in one.tasks() if "early_id" in task]
     reference = early_ids[0] if len(early_ids) == 1 else None
-    stored = [
-        {"path": one.path[1:], "body": body, **({"trace": one.trace} if one.trace else {})}
-        for one, body in zip(requests, bodies)
-    ]
-    check_requests(stored)
     # ASCII fits a database with any character set.
-    body = json.dumps({"requests": stored}, separators=(",", ":"))
-    now = now_ms()
-    id = os.urandom(16).hex()
-    return Row(id, version, project, reference, now, now, 0, False, "", body)
+    text = json.dumps({"requests": stored}, separators=(",", ":"))
+    id, now = os.urandom(16).hex(), now_ms()
+    return Row(id, VERSION, project, reference, now, now, 0, False, "", text)
 
 
 def check_fields(value: object, allowed: Set[str], place: str = "") -> dict[str, Any]:
@@ -109,15 +109,14 @@ def check_fields(value: object, allowed: Set[str], place: str = "") -> dict[str,
     if value.keys() <= allowed:
         return value
     for name, field in value.items():
-        # `replace=False` is the default.
-        if name not in allowed and field is not None and (name, field) != ("replace", False):
-            raise not_allowed(name, place)
+        if name not in allowed and field is not None:
+            raise ValueError(f"An outbox does not take {name!r}{place}.")
     return value
 
 
-def check_requests(stored: Sequence[Any]) -> None:
+def check_requests(stored: Sequence[Any], version: int) -> None:
     """A sender's token may have more rights than the table's writers, so this is an allowlist."""
-    members_path = None
+    members_path, added = None, {"outbox"} if version >= 3 else set()
     for index, request in enumerate(stored):
         check_fields(request, {"path", "body", "trace"}, " in a request")
         if trace := request.get("trace"):
@@ -126,26 +125,30 @@ def check_requests(stored: Sequence[Any]) -> None:
                 raise ValueError("The row is damaged: a trace header is not a string.")
         path, body = request["path"], request["body"]
         if path == "tasks":
-            check_fields(body, {"tasks"}, " in a submit")
+            check_fields(body, {"tasks", *added}, " in a submit")
         elif path == "task-groups" and index == 0:
-            check_fields(body, GROUP_FIELDS, " in a group")
-            check_fields(body.get("then") or {}, {"code", "pool"}, " in a group's callback")
+            check_fields(body, GROUP_FIELDS | added, " in a group")
+            place = " in a group's callback"
+            callback = check_fields(body.get("then") or {}, {"code", "pool", "task"}, place)
+            check_fields(callback.get("task") or {}, NEW_TASK_FIELDS, place)
             members_path = f"task-groups/{segment(body.get('name') or '')}/members"
         elif members_path and path == members_path:
-            check_fields(body, {"tasks", "seal"}, " in a group")
+            check_fields(body, {"tasks", "seal", *added}, " in a group")
         else:
             raise ValueError(f"An outbox only submits tasks, and does not take the path {path!r}.")
+        if added:
+            check_fields(body["outbox"], {"written_at_us", "writer", "caller_key"}, " in outbox")
         for task in body["tasks"] if path == "tasks" else ():
-            check_fields(task, SINGLE_FIELDS)
+            check_fields(task, NEW_TASK_FIELDS)
         for task in () if path == "tasks" else body.get("tasks") or ():
-            check_fields(task, MEMBER_FIELDS, " on a member of a group")
+            check_way_in("Member", check_fields(task, MEMBER_FIELDS, " on a member of a group"))
 
 
 def checked_body(row: Row) -> list[dict[str, Any]]:
     """The row's `requests`. Raises ValueError for a bad row."""
     try:
         stored: list[dict[str, Any]] = json.loads(row.body)["requests"]
-        check_requests(stored)
+        check_requests(stored, row.version)
     except (LookupError, TypeError, AttributeError, RecursionError, json.JSONDecodeError) as error:
         raise ValueError(f"The row is damaged: {type(error).__name__}: {error}") from None
     if not stored:
@@ -173,7 +176,10 @@ def age_delay(task: dict[str, Any], row: Row) -> None:
 
 
 def age_request(request: Request[Any], row: Row) -> bool:
-    """Counts its times from the row's creation. Returns False if all its tasks have expired."""
+    """Counts its times from the row's creation. Returns False if all its tasks have expired.
+
+    It is for rows before version 3. For later ones, the cluster does this.
+    """
     age_ms, tasks = max(0, now_ms() - row.created_ms), []
     for task in request.tasks():
         if task.get("delay_ms"):

@@ -6,7 +6,11 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from .._batches import batch_key
+from .._client import header_value
+from .._metadata import is_valid_state
 from .._request import Request
+from ._format import KEY_PREFIX
 
 BYTES_MAX = {
     **dict.fromkeys(("code", "key", "label", "unique", "once", "reference", "name"), 255),
@@ -15,11 +19,10 @@ BYTES_MAX = {
 }
 DELAY_MS_MAX, TIMEOUT_MS_MIN = 366 * 86_400_000, 1000
 GROUP_MEMBERS_MAX, GROUP_CODES_MAX = 1_000_000, 100
-TRACESTATE_MEMBERS_MAX = 32
+IDEMPOTENCY_KEY_BYTES_MAX = 255
 CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 TRACE_IDS = r"-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}"
 TRACEPARENT = re.compile(rf"00{TRACE_IDS}|(?!00|ff)[0-9a-f]{{2}}{TRACE_IDS}(-.*)?")
-TRACESTATE_MEMBER = re.compile(r"[a-z0-9][a-z0-9_*/@-]{0,255}=[ -<>-~]{1,256}")
 
 
 def require(is_valid: object, name: str, rule: str) -> None:
@@ -31,10 +34,7 @@ def check_trace(parent: str, state: str) -> None:
     require(parent or not state, "tracestate", "needs a traceparent")
     is_valid = not parent or bool(TRACEPARENT.fullmatch(parent.strip(" \t")))
     require(is_valid, "traceparent", "must have the W3C format")
-    members = [member for one in state.split(",") if (member := one.strip(" \t"))]
-    keys = {one.partition("=")[0] for one in members if TRACESTATE_MEMBER.fullmatch(one)}
-    is_valid = len(keys) == len(members) <= TRACESTATE_MEMBERS_MAX
-    require(is_valid, "tracestate", "must have the W3C format")
+    require(is_valid_state(state), "tracestate", "must have the W3C format")
 
 
 def check_task(task: dict[str, Any]) -> None:
@@ -64,17 +64,20 @@ def check_group(head: dict[str, Any], members: Sequence[dict[str, Any]]) -> None
     is_valid = name not in (".", "..") and not name.startswith("@")
     require(is_valid, subject, "must not start with @, or be . or ..")
     if callback := head.get("then"):
-        check_task({**callback, "payload": head["then_payload"]})
+        check_task({**callback.get("task", callback), "payload": head["then_payload"]})
     require(len(members) <= GROUP_MEMBERS_MAX, "a group", "can have at most 1,000,000 members")
     codes = {member["code"] for member in members}
     require(len(codes) <= GROUP_CODES_MAX, "a group", "can have at most 100 functions")
-    for option in "unique", "once", "reference":
-        is_absent = not any(member.get(option) for member in members)
-        require(is_absent, option, "is not allowed on a member of a group")
 
 
-def check_limits(requests: Sequence[Request[Any]]) -> None:
-    """Raises ValueError, which names the option."""
+def check_limits(requests: Sequence[Request[Any]], key: str | None = None) -> None:
+    """Raises ValueError, which names the option. `key` is the caller's idempotency key."""
+    if key:
+        size = len(longest := header_value(batch_key(key, len(requests) - 1)))
+        rule = f"has {size:,} bytes, and the limit is {IDEMPOTENCY_KEY_BYTES_MAX}"
+        require(size <= IDEMPOTENCY_KEY_BYTES_MAX, "idempotency_key", rule)
+        is_reserved = longest.startswith(KEY_PREFIX)
+        require(not is_reserved, "idempotency_key", f"must not start with {KEY_PREFIX}")
     tasks = [task for request in requests for task in request.tasks()]
     for task in tasks:
         check_task(task)

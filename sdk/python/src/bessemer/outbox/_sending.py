@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from .. import _operations as operations
@@ -24,6 +25,8 @@ REPORT_KEYS_MAX = 1000
 BATCH_ROWS_MAX, BATCH_BYTES_MAX = 250, 512 << 10
 # Refusals of the sender, which say nothing about the row. An empty code is that of a proxy.
 SENDER_ERRORS = {"", "Unauthorized", "ProjectMissing", "TlsRequired", "AttemptEnded"}
+
+Send = Callable[[Request[Any]], Awaitable[Any]]
 
 
 class Outcome(NamedTuple):
@@ -49,24 +52,59 @@ class Deadline:
         return min(self.monotonic - time.monotonic(), self.wall - time.time())
 
 
-async def send_request(io: Io, client: Client, request: Request[Any], seconds: float) -> None:
-    if seconds <= 0:
-        raise Unavailable("The time for sending the row is over.")
+async def send_aged(send: Send, requests: Sequence[Request[Any]], row: Row) -> None:
+    """For a row of version 1 or 2."""
+    for request in requests:
+        try:
+            if age_request(request, row):
+                await send(request)
+        except Rejected as error:
+            # The cluster remembers only applied requests, and an earlier try had another delay.
+            if error.code != "RetryKeyMismatch":
+                raise
+
+
+async def send_matching(send: Send, request: Request[Any]) -> Any:
+    """A direct submit with the caller's key lacks `accept_unknown` if its function exists."""
     try:
-        await client._call(io, request, time.monotonic() + seconds)
+        return await send(request)
     except Rejected as error:
-        # The cluster remembers only applied requests, and an earlier try had another delay.
-        if error.code != "RetryKeyMismatch":
+        has_key = request.body["outbox"].get("caller_key")
+        has_flag = any(task.get("accept_unknown") for task in request.tasks())
+        if not (error.code == "RetryKeyMismatch" and has_key and has_flag):
             raise
+    tasks = [{**task, "accept_unknown": False} for task in request.tasks()]
+    return await send(replace(request, body={**request.body, "tasks": tasks}))
+
+
+async def send_unchanged(send: Send, requests: Sequence[Request[Any]]) -> None:
+    first = requests[0]
+    for request in requests:
+        try:
+            await send_matching(send, request)
+        except Rejected as error:
+            if error.code != "TaskGroupClosed" or request is first:
+                raise
+            # A repeated creation returns the group as it is now, and needs no further permission.
+            if (await send_matching(send, first))["group"]["state"] != "cancelled":
+                raise
+            return
 
 
 async def send_row(io: Io, client: Client, row: Row, deadline: Deadline, seconds: float) -> Outcome:
     """`seconds` bounds each request."""
+
+    async def send(request: Request[Any]) -> Any:
+        if (left := min(seconds, deadline.seconds_left())) <= 0:
+            raise Unavailable("The time for sending the row is over.")
+        return await client._call(io, request, time.monotonic() + left)
+
     try:
         requests = stored_requests(row)
-        for request in requests:
-            if age_request(request, row):
-                await send_request(io, client, request, min(seconds, deadline.seconds_left()))
+        if row.version < 3:
+            await send_aged(send, requests, row)
+        else:
+            await send_unchanged(send, requests)
     except Rejected as error:
         text = f"{error.code}: {error}".removeprefix(": ")
         return Outcome(row, error=text, is_refusal=error.code not in SENDER_ERRORS)
@@ -80,13 +118,16 @@ async def send_row(io: Io, client: Client, row: Row, deadline: Deadline, seconds
 
 
 def batch_item(row: Row) -> dict[str, Any] | None:
-    """None for a row that is sent alone: a group, a large or damaged row, or one that expires."""
+    """None for a row that is sent alone: a group, or a large, damaged or old expiring row."""
     try:
         request, *others = checked_body(row)
         is_traced = (trace := request.get("trace")) and any(trace.values())
         if others or is_traced or request["path"] != "tasks" or len(row.body) > BATCH_BYTES_MAX:
             return None
         tasks = request["body"]["tasks"]
+        if row.version >= 3:
+            origin = request["body"]["outbox"]
+            return {"key": KEY_PREFIX + row.id, "tasks": list(tasks), "outbox": origin}
         for task in tasks:
             if task.get("expires_ms") is not None:
                 return None

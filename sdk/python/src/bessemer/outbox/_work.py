@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Union
 
+from .. import _context
 from .. import _operations as operations
 from .._batches import split
 from .._client import Client
@@ -17,7 +18,7 @@ from .._groups import Group
 from .._io import BLOCKING, run
 from .._request import Request
 from .._tasks import Call, report_ids, submitting
-from ._format import Row, not_allowed
+from ._format import Row
 from ._limits import check_limits
 from ._writer import row_of
 
@@ -37,10 +38,14 @@ class Prepared:
     group: Claim | None = None
 
     def row(self) -> Row:
-        """Raises NotCarried."""
-        if self.key or self.has_own_client:
-            raise not_allowed("idempotency_key" if self.key else "client")
-        return row_of(self.requests)
+        """Raises ValueError if no sweeper could send it as it was asked for."""
+        if self.has_own_client:
+            raise ValueError(
+                "An outbox does not take 'client', because a sweeper sends rows with its own "
+                "client. Make that client the default with bessemer.configure(), or submit the job "
+                "after the commit, where a crash can lose it."
+            )
+        return row_of(self.requests, self.key)
 
     def follow(self, is_rolled_back: Callable[[], bool]) -> None:
         """After a rollback, an equal group gets this group's name."""
@@ -63,7 +68,7 @@ def batch_of(work: Work) -> Batch:
         if call._is_immediate:
             raise ValueError("A call with 'immediate' follows no transaction. Use its own submit.")
         if call._key and len(calls_of(batch)) > 1:
-            raise not_allowed("idempotency_key")
+            raise ValueError("A call in a list cannot have an 'idempotency_key'. Write it alone.")
     return batch
 
 
@@ -78,19 +83,20 @@ def prepare(
     batch: Batch, client: Client, key: str | None = None, *, has_early_ids: bool = False
 ) -> Iterator[Prepared]:
     """The submit hooks enclose the block. Raises ValueError if a fixed limit is exceeded."""
-    has_own_client = any(call._client for call in calls_of(batch))
+    has_own_client = any(one._client not in (None, _context.configured) for one in calls_of(batch))
     if isinstance(batch, Group):
         claim = run(batch._claim(BLOCKING, client, key))
         with batch._submitting(claim, client) as (_, requests):
-            check_limits(requests)
+            check_limits(requests, key)
             yield Prepared(requests, key, has_own_client, claim)
         return
     with submitting(batch, client) as outgoing:
         key = key or outgoing[0]._key  # A hook can set it.
         tasks: list[Any] = [call._task() for call in outgoing]
+        # The early ids come afterwards, so that a direct submit with this key is split alike.
+        requests = [operations.submit_tasks({"tasks": some}) for some in split(tasks)]
         for index, task in enumerate(tasks if has_early_ids else ()):
             task["early_id"] = early_id(key, index)
-        requests = [operations.submit_tasks({"tasks": some}) for some in split(tasks)]
-        check_limits(requests)
+        check_limits(requests, key)
         yield Prepared(requests, key, has_own_client)
         report_ids(outgoing, (task.get("early_id", "") for task in tasks))

@@ -27,16 +27,16 @@ def wait_blocking(operation: Operation) -> Any:
     return run(operation(BLOCKING))
 
 
-def row_of(requests: Sequence[Request[Any]]) -> Row:
+def row_of(requests: Sequence[Request[Any]], caller_key: str | None) -> Row:
     """A sweeper has another client, token and imports, so the row has what they decide."""
     client, finished = default_client(), []
     for request in requests:
         if not Client._substitute:
-            request = request.with_accept_unknown(client._waits_for)
+            *_, request = request, *request.waiting_forms(client._waits_for)
         if client._traceparent and not request.trace:
             request = replace(request, trace={"traceparent": client._traceparent})
         finished.append(request)
-    return new_row(client._project, finished, current().key)
+    return new_row(client._project, finished, current(), caller_key)
 
 
 def run_eagerly(table: Table, row: Row, wait: Wait) -> None:
