@@ -56,4 +56,5 @@ function exportsOf(file) {
     }));
 }
 
-console.log(JSON.stringify([...exportsOf("api.d.ts"), ...exportsOf("task-settings.d.ts")]));
+const FILES = ["api.d.ts", "task-settings.d.ts", "submit-options.d.ts"];
+console.log(JSON.stringify(FILES.flatMap(exportsOf)));

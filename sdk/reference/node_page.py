@@ -21,8 +21,8 @@ INTRODUCTION = """\
 This page lists everything that the package `bessemer` exports, with the text that your editor
 shows. For an introduction, read [Node](../languages/node.md). The types in `schemas` are the JSON
 objects of the [HTTP API](http-api.md)."""
-# They are generated into a file of their own, and appear after the function that takes them.
-SETTINGS, TAKES_SETTINGS = ("TaskSettings", "BatchSettings"), "task"
+# These are generated into files of their own, and appear after the declaration that takes them.
+GENERATED = {"task": ("TaskSettings", "BatchSettings"), "RemoteTask": ("SubmitOptions",)}
 
 # A declaration or a member, as reference.js prints it.
 Entry = dict[str, Any]
@@ -76,8 +76,9 @@ def declaration(forms: list[Entry]) -> list[str]:
 
 def render() -> str:
     groups = {forms[0]["name"]: forms for forms in overloads(declarations())}
-    names = [name for name in groups if name not in SETTINGS]
-    position = names.index(TAKES_SETTINGS) + 1
-    names[position:position] = SETTINGS
+    moved = {name for names in GENERATED.values() for name in names}
+    names = [
+        one for name in groups if name not in moved for one in (name, *GENERATED.get(name, ()))
+    ]
     blocks = [block for name in names for block in declaration(groups[name])]
     return "\n\n".join([INTRODUCTION, *blocks]) + "\n"

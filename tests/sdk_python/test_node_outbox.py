@@ -1,4 +1,4 @@
-"""What only Node's outbox has, on PostgreSQL. Most assertions are in sdk/node/test/outbox."""
+"""Node's outbox and its other ways in, on PostgreSQL. Most assertions are in sdk/node/test."""
 
 import json
 import os
@@ -56,8 +56,7 @@ with engine.begin() as connection:
 """
 
 
-@pytest.mark.nightly("long-celery")
-class NodeOutbox(WorkerTest):
+class WithPostgres(WorkerTest):
     @classmethod
     def setUpClass(cls) -> None:
         cls.packages = next((path for path in PACKAGES if (path / "pg").exists()), None)
@@ -87,6 +86,18 @@ class NodeOutbox(WorkerTest):
     def command(self, *arguments: str, status: int = 0) -> str:
         return self.execute(SDK / "lib/outbox/command.js", *arguments, status=status).stdout
 
+
+class WaysIn(WithPostgres):
+    def test_every_way_in_with_every_option(self) -> None:
+        for name in "outbox", "ways-in":
+            shutil.copytree(SDK / "test" / name, self.work / name)
+        self.start("ways-in/tasks.mjs").ready()
+        table = {"OPTIONS_FILE": str(ROOT / "sdk/generate/settings.json")}
+        self.execute("node", "ways-in/cluster.test.mjs", env=table)
+
+
+@pytest.mark.nightly("long-celery")
+class NodeOutbox(WithPostgres):
     def produce(self, first: int, count: int, end: str, **variables: str) -> None:
         status = -signal.SIGKILL if end == "kill" else 0
         self.execute("node", "produce.mjs", first, count, end, status=status, env=variables)

@@ -2,9 +2,10 @@
 // `./dev fix` writes docs/reference/node.md from the comments, with a heading for each section.
 
 import type * as schemas from "./schemas.js";
+import type { SubmitOptions } from "./submit-options.js";
 import type { BatchSettings, TaskSettings } from "./task-settings.js";
 
-export type { BatchSettings, schemas, TaskSettings };
+export type { BatchSettings, SubmitOptions, schemas, TaskSettings };
 
 // Section: Defining functions
 
@@ -295,73 +296,14 @@ export interface RemoteTask<Args extends unknown[] = unknown[], R = unknown> ext
    */
   submit: (...args: Args) => Submission<TaskHandle<R>, R>;
   /**
-   * Creates a task, and resolves to its result. The token needs only the `invoke` permission,
-   * unless the task is delayed, is unique or has a cost.
+   * Creates a task, and resolves to its result. The token needs only the `invoke` permission. With
+   * `unique` or `once`, the result may be that of an existing task, so it also needs `read`.
    */
   invoke: (...args: Args) => Promise<R>;
   /**
    * Encodes the arguments without submitting them, for a group, a batch, a schedule or an outbox.
    */
   prepare: (...args: Args) => Call<R>;
-}
-
-/** The options of one job, as in `quote.options({ key: "acme" }).submit(2)`. */
-export interface SubmitOptions extends RequestOptions {
-  /**
-   * What `keyConcurrency` and `keyRate` count by, such as a tenant. Inside a task, the default is
-   * that task's key, but without those limits.
-   */
-  key?: string;
-  /**
-   * The task starts no earlier than this long after the submit. A negative value means no delay.
-   */
-  delayMs?: number;
-  /** Cancels the task if it has not started this long after the submit. */
-  expiresMs?: number;
-  /** While a task with this value is unfinished, a submit returns that task. */
-  unique?: string;
-  /** With `unique`: gives that task these arguments, or creates a successor if it is running. */
-  replace?: boolean;
-  /**
-   * With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
-   * number than the value has had cancels the older job and its children, also while they run or
-   * wait. A job with a lower number is cancelled at once, and the same number returns the newest
-   * job. It is allowed in an outbox, but not with `replace` or `once`, or in a group, a wait or a
-   * schedule. Give an integer above `Number.MAX_SAFE_INTEGER` as a `bigint`. `status()` shows such
-   * a number rounded.
-   */
-  supersede?: number | bigint;
-  /** How long `replace` can postpone a task in total. */
-  delayMaxMs?: number;
-  /** A name by which `TaskHandle.find` finds the task and its retries. */
-  reference?: string;
-  /** If a retained task has this value, a submit returns that task, even if it has ended. */
-  once?: string;
-  /**
-   * For `remote(name)`: if it is not registered yet, the task waits up to 7 days for it, as that of
-   * an imported function does.
-   */
-  acceptUnknown?: boolean;
-  /** Overrides the function's priority. */
-  priority?: Priority;
-  /**
-   * What each start counts as under a rate, from 1 to 1,000,000,000. Default: 1. A number counts
-   * under the function's highest rate, which may be its own or that of a shared limit. An object
-   * names shared limits of the function, as in `{ [tokens.name]: 1800 }`.
-   */
-  cost?: number | Readonly<Record<string, number>>;
-  /** Overrides the function's pool. */
-  pool?: string;
-  /** Overrides the function's timeout. */
-  timeoutMs?: number;
-  /** A text by which lists of tasks can be filtered. */
-  label?: string;
-  /** The W3C trace context. Inside a task, the default is that task's. */
-  traceparent?: string;
-  /** The W3C trace state that belongs to `traceparent`. */
-  tracestate?: string;
-  /** The task's name in a group. */
-  member?: string;
 }
 
 /** The options of a call that writes to the cluster. */
@@ -378,7 +320,7 @@ export interface Call<R = unknown> {
   readonly options: SubmitOptions;
   /** Creates the task, and resolves to its handle once it is durable. */
   submit(): Submission<TaskHandle<R>, R>;
-  /** As `submit().result(options)`, in one request where the options allow it. */
+  /** As `submit().result(options)`, in one request. */
   invoke(options?: WaitOptions): Promise<R>;
 }
 
@@ -490,6 +432,12 @@ export function listTasks(
 export interface ListFilter extends TaskFilter {
   /** The state `delayed` includes suspended jobs. */
   state?: NonNullable<schemas.Task["state"]> | "suspended";
+  /** Yields at most this many jobs. */
+  limit?: number;
+  /** The `id` of the last job of the page before. Only older jobs are listed. */
+  after?: string;
+  /** With false, it leaves out the jobs that other jobs have submitted, and hooks. */
+  children?: boolean;
 }
 
 /**
@@ -499,6 +447,9 @@ export interface ListFilter extends TaskFilter {
  * With `cancel`, it first cancels the unfinished jobs. Their hooks do not run, so nothing copies
  * their data. It waits up to `waitMs` for the jobs that cannot be deleted yet, and then reports
  * them in `kept`. The default is 30,000 with `cancel`, and otherwise 0.
+ *
+ * With `key`, it first deletes that key's schedules that match the other filters. Without `cancel`,
+ * it keeps those that are active or paused, and reports them in `kept`.
  */
 export function deleteTasks(
   filter: TaskFilter,
@@ -520,8 +471,10 @@ export interface TaskFilter {
 export interface Deletion {
   /** The number of deleted jobs. A task and its retries count as one. */
   deleted: number;
-  /** The matching tasks that cannot be deleted yet, with the reasons. */
+  /** The matching tasks and schedules that cannot be deleted yet, with the reasons. */
   kept: schemas.KeptTask[];
+  /** The number of deleted schedules. */
+  schedules: number;
 }
 
 // Section: Streams
@@ -788,7 +741,8 @@ export function group<C extends Call>(
 export interface Group<Member, R = Results<Member>> {
   /**
    * Returns a group that submits `next(results, ...args)` once, when all members have ended. The
-   * callback also runs if members failed.
+   * callback also runs if members failed. It has the options of `next`, as in
+   * `callback(total.options({ priority: "high" }))`, and inherits a key that all members share.
    */
   callback<Args extends unknown[], Next>(
     next: RemoteTask<[results: Results<Member>, ...args: Args], Next>,
@@ -913,9 +867,23 @@ export class Schedule {
   /** Skips the runs that come due until `resume`. */
   pause(): Promise<void>;
   resume(): Promise<void>;
+  /**
+   * Creates a task now, also during a pause. With `unique`, it may resolve to an unfinished task.
+   * Unless `overlap` is `allow`, it throws `Rejected` while the previous task has not ended.
+   */
+  run(): Promise<TaskHandle>;
   /** Cancels its future runs, if it exists. Its tasks continue. */
   delete(): Promise<void>;
 }
+
+/**
+ * Yields the project's schedules, oldest first, without the deleted ones. With `key`, it yields
+ * those whose tasks have that key. The token needs the permission `read`.
+ */
+export function listSchedules(
+  filter?: { key?: string },
+  options?: { client?: Client },
+): AsyncGenerator<schemas.Schedule, void>;
 
 /** When a schedule runs. See docs/jobs/schedules.md. */
 export interface Timing {
@@ -963,11 +931,12 @@ export class Outbox {
   constructor(database: Sql, options?: OutboxOptions);
   /**
    * Writes the result of `prepare` or of `group` as one row in `transaction`, without a request to
-   * the cluster. The submit hooks run now, and delays and expiries count from now.
+   * the cluster. The submit hooks run now, and delays and expiries count from now. Inside a task,
+   * the new jobs are its children. If an `idempotencyKey` was used for another call, the cluster
+   * refuses the row.
    *
-   * It throws a `TypeError` for a call that the cluster could never accept, for the options
-   * `replace`, `delayMaxMs`, `idempotencyKey` and `client`, and for `expiresMs` on a member of a
-   * group. It throws a `ConfigurationError` without a transaction, or without the table that the
+   * It throws a `TypeError` for a call that the cluster could never accept, and for the option
+   * `client`. It throws a `ConfigurationError` without a transaction, or without the table that the
    * sweeper reads. That includes a database that has no `Outbox` in this process. If the
    * transaction has another `search_path`, as for a tenant, the row goes into the table that the
    * `Outbox`'s pool finds.
@@ -981,6 +950,7 @@ export class Outbox {
   submitAll<C extends Call>(
     transaction: Sql,
     calls: Iterable<C>,
+    options?: Pick<RequestOptions, "idempotencyKey">,
   ): Promise<OutboxHandle<TaskHandle<ResultOf<C>>, ResultOf<C>>[]>;
   /**
    * Tries at once to send the rows that this process has committed in the last minute. Call it
@@ -1285,8 +1255,8 @@ export interface Testing {
    * unless `timeoutMs` is 0. Without `timeoutMs`, they also let the waits that have a timeout time
    * out. Otherwise they throw `ResultTimeout` at once, and the job stays suspended.
    *
-   * Delays, retry delays, `expiresMs`, timeouts, limits and costs are ignored. Schedules never run.
-   * Queues and manual retries need a cluster.
+   * Delays, retry delays, `expiresMs`, timeouts, limits and costs are ignored. A schedule runs only
+   * through `run`. Queues and manual retries need a cluster.
    */
   eager(
     test: (calls: Submitted[] & { readonly advance: (ms: number) => Promise<void> }) => unknown,

@@ -27,6 +27,9 @@ function split(items, extraBytes = 0) {
   return items.length > 0 ? [...batches, items.slice(start)] : [];
 }
 
+/** The idempotency key of a batch. @type {(key: string, index: number) => string} */
+const batchKey = (key, index) => (index ? `${key}#${index}` : key);
+
 /**
  * Sends the batches in order, with keys derived from `key`.
  * @template T
@@ -39,7 +42,7 @@ async function sendInBatches(items, sendBatch, key = generateKey()) {
   const responses = [];
   for (const [index, batch] of split(items).entries()) {
     try {
-      responses.push(await sendBatch(batch, { idempotencyKey: index ? `${key}#${index}` : key }));
+      responses.push(await sendBatch(batch, { idempotencyKey: batchKey(key, index) }));
     } catch (error) {
       const applied = responses.flatMap(({ ids }) => ids);
       throw index ? new PartlyApplied(applied, key, error) : error;
@@ -48,4 +51,4 @@ async function sendInBatches(items, sendBatch, key = generateKey()) {
   return responses;
 }
 
-module.exports = { sendInBatches, split };
+module.exports = { batchKey, sendInBatches, split };

@@ -5,66 +5,15 @@ const { CLIENT, send, substitutes } = require("./client.js");
 const { invoke, submittedHandle, taskSubmission } = require("./handles.js");
 const { aroundSubmits, registry } = require("./hooks.js");
 const { decodeArguments } = require("./json.js");
-const { COST, costFields } = require("./limits.js");
 const { attemptTrace, placeholderParent, writeState } = require("./metadata.js");
 const operations = require("./operations.js");
-const {
-  DELAY,
-  DURATION,
-  FLAG,
-  HEADER,
-  ITERABLE,
-  NAME,
-  PRIORITY,
-  TEXT,
-  check,
-  expect,
-} = require("./options.js");
+const { HEADER, ITERABLE, NAME, check, expect } = require("./options.js");
+const { REFUSALS, TASK_OPTIONS, taskFields } = require("./task-options.js");
 
 /** @import * as api from "./api.js" */
 
 const REQUEST_OPTIONS = { idempotencyKey: HEADER, client: CLIENT };
-/** @type {import("./options.js").Kind} */
-const SUPERSEDE = [
-  "a safe integer of 0 or more, or a bigint below 2n ** 64n",
-  (value) =>
-    (Number.isSafeInteger(value) || typeof value === "bigint") && value >= 0 && value < 2 ** 64,
-];
-const SUBMIT_OPTIONS = {
-  key: TEXT,
-  delayMs: DELAY,
-  expiresMs: DURATION,
-  unique: NAME,
-  replace: FLAG,
-  supersede: SUPERSEDE,
-  delayMaxMs: DURATION,
-  reference: NAME,
-  once: NAME,
-  acceptUnknown: FLAG,
-  priority: PRIORITY,
-  cost: COST,
-  pool: NAME,
-  timeoutMs: DURATION,
-  label: TEXT,
-  traceparent: HEADER,
-  tracestate: HEADER,
-  member: NAME,
-  ...REQUEST_OPTIONS,
-};
-/** The options that InvokeCode lacks. */
-const NOT_INVOCABLE = [
-  "delayMs",
-  "expiresMs",
-  "unique",
-  "replace",
-  "supersede",
-  "cost",
-  "delayMaxMs",
-  "reference",
-  "once",
-  "acceptUnknown",
-  "member",
-];
+const SUBMIT_OPTIONS = { ...TASK_OPTIONS, member: NAME, ...REQUEST_OPTIONS };
 
 /** @param {api.SubmitOptions} options */
 function checkSupersede({ supersede, unique, replace, once }) {
@@ -78,10 +27,22 @@ function checkSupersede({ supersede, unique, replace, once }) {
   }
 }
 
-/** @param {string} owner @param {api.Call[]} calls */
-function refuseSupersede(owner, calls) {
-  if (calls.every((call) => call.options.supersede === undefined)) return;
-  throw new TypeError(`A call of ${owner} cannot have the option supersede. Submit it directly.`);
+/**
+ * Throws if a call has an option that has no meaning for this way in, with the cluster's reason.
+ * @param {keyof typeof REFUSALS} way @param {api.Call[]} calls
+ */
+function checkWayIn(way, calls) {
+  for (const [field, reason] of Object.entries(REFUSALS[way])) {
+    const isSet = calls.some(({ task }) => Reflect.get(task, field) !== undefined);
+    if (isSet) throw new TypeError(`${reason}.`);
+  }
+}
+
+/** @param {api.Call[]} calls */
+function refuseMemberNames(calls) {
+  if (calls.some((call) => call.options.member)) {
+    throw new TypeError("Option member applies only in a group. Use unique or idempotencyKey.");
+  }
 }
 
 class Call {
@@ -92,7 +53,6 @@ class Call {
    * @param {{ isTyped: boolean, isChecked: boolean }} encoding
    */
   constructor(code, payload, options, encoding) {
-    const { key, unique, replace, reference, once, priority, pool, label } = options;
     checkSupersede(options);
     this.#encoding = encoding;
     this.options = options;
@@ -100,25 +60,8 @@ class Call {
     this.task = {
       code,
       payload,
-      key,
-      unique,
-      replace,
-      reference,
-      once,
-      priority,
-      pool,
-      label,
-      // Requests are written by `stringify`, which keeps all digits of a bigint.
-      supersede: /** @type {number | undefined} */ (options.supersede),
-      ...costFields(options.cost),
+      ...taskFields(options),
       checked_arguments: encoding.isChecked || undefined,
-      accept_unknown: options.acceptUnknown || undefined,
-      delay_ms: options.delayMs,
-      delay_max_ms: options.delayMaxMs,
-      timeout_ms: options.timeoutMs,
-      expires_ms: options.expiresMs,
-      traceparent: options.traceparent,
-      tracestate: options.tracestate,
     };
   }
 
@@ -129,11 +72,11 @@ class Call {
 
   /** @param {api.WaitOptions} [options] */
   invoke(options) {
-    return Call.submitting([this], async ([call]) =>
-      substitutes.length > 0 || NOT_INVOCABLE.some((name) => name in call.options)
-        ? (await submitOne(call)).result(options)
-        : invoke(call, options),
-    );
+    return Call.submitting([this], async ([call]) => {
+      refuseMemberNames([call]);
+      if (substitutes.length > 0) return (await submitOne(call)).result(options);
+      return invoke(call, options);
+    });
   }
 
   /** @param {api.SubmitOptions} options @param {Record<string, string>} headers */
@@ -177,9 +120,7 @@ const submitOne = async (call) => (await submitTasks([call], call.options))[0];
 
 /** @type {(calls: api.Call[], options: api.RequestOptions) => Promise<api.TaskHandle[]>} */
 async function submitTasks(calls, { client, idempotencyKey }) {
-  if (calls.some((call) => call.options.member)) {
-    throw new TypeError("Option member applies only in a group. Use unique or idempotencyKey.");
-  }
+  refuseMemberNames(calls);
   /** @type {api.schemas.SubmitTasksResponse[]} */
   const responses = await sendInBatches(
     calls.map((call) => call.task),
@@ -220,4 +161,4 @@ async function submitAll(given, options = {}) {
   return Call.submitting(calls, (outgoing) => submitTasks(outgoing, { ...options, client }));
 }
 
-module.exports = { Call, SUBMIT_OPTIONS, collect, refuseSupersede, submitAll };
+module.exports = { Call, SUBMIT_OPTIONS, checkWayIn, collect, refuseMemberNames, submitAll };

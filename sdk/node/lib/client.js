@@ -345,7 +345,10 @@ class Client {
         "No token is set. Set BESSEMER_TOKEN, or call this inside a task function.",
       );
     }
-    const given = Object.entries(query).filter(([, value]) => value !== undefined);
+    // A list is separated by commas, and a message is JSON.
+    const given = Object.entries(query)
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) => [name, value?.constructor === Object ? stringify(value) : value]);
     const search = given.length > 0 ? `?${new URLSearchParams(given)}` : "";
     return {
       method,

@@ -8,10 +8,11 @@ const { requestingAttempt } = require("./context.js");
 const { callbackPreparers } = require("./definitions.js");
 const { contentHash, withDerivedName } = require("./group-names.js");
 const { GroupHandle, submission } = require("./handles.js");
+const { stringify } = require("./json.js");
 const { attemptTrace, placeholderParent } = require("./metadata.js");
 const operations = require("./operations.js");
 const { NAME, check, expect } = require("./options.js");
-const { Call, collect, refuseSupersede } = require("./calls.js");
+const { Call, checkWayIn, collect } = require("./calls.js");
 
 /** @import * as api from "./api.js" */
 /** @typedef {api.schemas.NewTaskGroupMember} Member */
@@ -46,6 +47,16 @@ function contentOf(members, callback) {
 }
 
 /**
+ * A callback without its payload and trace context, which the request carries.
+ * @param {api.schemas.NewTask} task @returns {api.schemas.TaskDestination}
+ */
+function destinationOf({ code, pool, payload, traceparent, tracestate, ...options }) {
+  // The field `task` needs cluster version 7.
+  const hasOptions = Object.values(options).some((value) => value !== undefined);
+  return { code, pool, task: hasOptions ? { code, ...options } : undefined };
+}
+
+/**
  * @param {string} name
  * @param {Member[]} members As they were prepared, which decides their names.
  * @param {api.Call[]} calls The members after the hooks, and then the callback.
@@ -53,8 +64,10 @@ function contentOf(members, callback) {
  * @returns {{ request: import("./client.js").Request<unknown>, trace?: { traceparent: string } }[]}
  */
 function requestsOf(name, members, calls, needsSuccess) {
+  // A submit hook may have added options.
+  checkWayIn("Member", calls.slice(0, members.length));
   const callback = calls.at(members.length);
-  const then = callback && { code: callback.task.code, pool: callback.task.pool };
+  const then = callback && destinationOf(callback.task);
   const head = {
     name,
     then,
@@ -72,7 +85,7 @@ function requestsOf(name, members, calls, needsSuccess) {
     traceparent: calls[index].task.traceparent ?? parent,
     name: member.name ?? contentName(identity(member), seen),
   }));
-  const [first, ...rest] = split(named, Buffer.byteLength(JSON.stringify(head)));
+  const [first, ...rest] = split(named, Buffer.byteLength(stringify(head)));
   return [
     { request: operations.createTaskGroup({ ...head, tasks: first, seal: !rest.length }), trace },
     ...rest.map((tasks) => ({
@@ -91,11 +104,14 @@ async function create(name, requests, client) {
 function prepareCallback(next, args, client) {
   expect("A group's callback", next, ["a task function", (value) => Boolean(value?.prepare)]);
   const call = (callbackPreparers.get(next.prepare) ?? next.prepare)(...args);
-  for (const [option, value] of Object.entries(call.options)) {
-    if (option !== "pool" && value !== client) {
-      throw new TypeError(`A group's callback cannot have the option ${option}, only pool.`);
-    }
+  const { member, idempotencyKey, client: own = client } = call.options;
+  if (member || idempotencyKey || own !== client) {
+    throw new TypeError(
+      "A group's callback is sent with its group, so it cannot have the option member, " +
+        "idempotencyKey or client.",
+    );
   }
+  checkWayIn("Callback", [call]);
   return call;
 }
 
@@ -146,7 +162,7 @@ function build(calls, options, callback) {
 function group(given, options = {}) {
   check("group", options, { name: NAME, client: CLIENT });
   const { calls, client } = collect("group", given, options.client);
-  refuseSupersede("group", calls);
+  checkWayIn("Member", calls);
   return build(calls, { ...options, client });
 }
 

@@ -18,6 +18,7 @@ const { isMarked } = require("./metadata.js");
 const operations = require("./operations.js");
 const { ARRAY, DURATION, FLAG, NAME, SIGNAL, check, expect } = require("./options.js");
 const { STREAM_OPTIONS, createStreamUrl, readStream } = require("./stream-reader.js");
+const { INVOKE_PARAMETERS } = require("./task-options.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Request } from "./client.js" */
@@ -179,12 +180,16 @@ async function taskResult(wait, first, stale) {
 
 /** Submits and waits in one request. @param {api.Call} call @param {api.WaitOptions} [options] */
 async function invoke({ task, options: { client, idempotencyKey } }, options) {
-  const { code, payload, checked_arguments: _, ...query } = task;
+  const { code, payload, checked_arguments: _, ...fields } = task;
   const wait = new Wait(`a task of ${code}`, client, options);
   const waitMs = wait.pollMs();
   const body = new TextEncoder().encode(payload ?? "");
-  const settings = /** @type {api.schemas.InvokeCodeQuery} */ (query);
-  const request = operations.invokeCode(code, body, { ...settings, wait_ms: waitMs });
+  // Nodes of earlier releases lack the parameter `task`.
+  const isShort = Object.entries(fields).every(
+    ([name, value]) => value === undefined || INVOKE_PARAMETERS.includes(name),
+  );
+  const query = isShort ? Object(fields) : { task: { code, ...fields } };
+  const request = operations.invokeCode(code, body, { ...query, wait_ms: waitMs });
   let response = await send(client, request, { idempotencyKey, ...wait.sendOptions(waitMs) });
   if (response.status === 202) {
     const pending = decode(response.body);

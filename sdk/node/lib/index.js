@@ -29,7 +29,7 @@ const { Limit } = require("./limits.js");
 const { deleteTasks, listTasks } = require("./listing.js");
 const { Outbox } = require("./outbox/outbox.js");
 const { Queue } = require("./queue.js");
-const { Schedule } = require("./schedule.js");
+const { Schedule, listSchedules } = require("./schedule.js");
 const { serve } = require("./serve.js");
 const { sleep, step, stepKey, waitSignal, waitTasks } = require("./steps.js");
 const { StreamOutput } = require("./stream-reader.js");
@@ -66,6 +66,7 @@ module.exports = {
   deleteTasks,
   group,
   hooks,
+  listSchedules,
   listTasks,
   registerType,
   remote,

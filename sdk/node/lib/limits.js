@@ -2,7 +2,7 @@
 
 const { CLIENT, send } = require("./client.js");
 const operations = require("./operations.js");
-const { NAME, between, check, expect } = require("./options.js");
+const { LIMIT_NAME, LIMITS_MAX, NAME, between, check, expect } = require("./options.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Request } from "./client.js" */
@@ -16,11 +16,6 @@ const RATE = [
   'a rate such as "100/s" or "20/15m"',
   (value) => typeof value === "string" && /^[1-9]\d*\/\d*[a-z]+$/.test(value),
 ];
-/** @type {Kind} */
-const LIMIT_NAME = [
-  '1 to 64 ASCII letters, digits, dots, dashes or underscores that start with a letter or a digit, other than "none"',
-  (value) => typeof value === "string" && /^(?!none$)[A-Za-z0-9][\w.-]{0,63}$/.test(value),
-];
 const LIMIT_OPTIONS = {
   maxConcurrency: POSITIVE,
   keyConcurrency: POSITIVE,
@@ -31,8 +26,6 @@ const LIMIT_OPTIONS = {
   client: CLIENT,
 };
 const KEY_VALUES = { concurrency: POSITIVE, rate: RATE, burst: POSITIVE };
-const LIMITS_MAX = 4;
-const AMOUNT = between(1, 1_000_000_000);
 /** @param {unknown} value */
 const isLimit = (value) => value instanceof Limit || LIMIT_NAME[1](value) || value === "none";
 /** @type {Kind} */
@@ -44,39 +37,12 @@ const LIMITS = [
     return isCounted && all.every(isLimit) && new Set(all.map(nameOf)).size === all.length;
   },
 ];
-/** @type {Kind} */
-const COST = [
-  `${AMOUNT[0]}, or an object with such integers for 1 to ${LIMITS_MAX} names of limits`,
-  (value) => {
-    if (typeof value !== "object") return AMOUNT[1](value);
-    const entries = Array.isArray(value) ? [] : Object.entries(value ?? {});
-    const isCounted = entries.length > 0 && entries.length <= LIMITS_MAX;
-    return isCounted && entries.every(([name, amount]) => LIMIT_NAME[1](name) && AMOUNT[1](amount));
-  },
-];
 const BACKOFF_MS_DEFAULT = 5000;
 const BACKOFF_MS_MAX = 3_600_000;
 const BACKOFF_TIMEOUT_MS = 10_000;
 
 /** @param {string | api.Limit} limit */
 const nameOf = (limit) => (typeof limit === "string" ? limit : limit.name);
-
-/** The fields of a task for its option `cost`. @param {api.SubmitOptions["cost"]} cost */
-const costFields = (cost) => (typeof cost === "object" ? { limit_costs: { ...cost } } : { cost });
-
-/**
- * The cluster would ignore the cost for a limit that the function lacks.
- * @param {string} name @param {Settings} settings @param {api.SubmitOptions["cost"]} cost
- */
-function checkCost(name, { limit = [] }, cost) {
-  const names = [limit].flat().map(nameOf);
-  const unknown = Object.keys(typeof cost === "object" ? cost : {}).find(
-    (one) => !names.includes(one),
-  );
-  if (!unknown) return;
-  const remedy = names.length > 0 ? `Use ${names.join(" or ")}` : "Add it to the setting limit";
-  throw new TypeError(`Option cost names the limit ${unknown}, which ${name} lacks. ${remedy}.`);
-}
 
 /**
  * @param {api.Client | undefined} client
@@ -179,13 +145,4 @@ async function reportBackOff(taskId, ms, onlyKey) {
   }
 }
 
-module.exports = {
-  COST,
-  LIMITS,
-  Limit,
-  checkCost,
-  costFields,
-  keyControls,
-  millisecondsOf,
-  reportBackOff,
-};
+module.exports = { LIMITS, Limit, keyControls, millisecondsOf, reportBackOff };

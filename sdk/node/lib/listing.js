@@ -2,7 +2,8 @@
 
 const { CLIENT, pause, send } = require("./client.js");
 const operations = require("./operations.js");
-const { DURATION, FLAG, NAME, check, expect, oneOf } = require("./options.js");
+const { DURATION, FLAG, NAME, between, check, expect, oneOf } = require("./options.js");
+const { Schedule, allSchedules, isLive } = require("./schedule.js");
 
 /** @import * as api from "./api.js" */
 /** @import { Kind } from "./options.js" */
@@ -25,6 +26,13 @@ const FILTERS = {
   label: NAME,
 };
 const STATE = oneOf([...UNFINISHED, "suspended", "complete", "error", "timed_out", "cancelled"]);
+const LIST_FILTERS = {
+  ...FILTERS,
+  state: STATE,
+  limit: between(1, 2 ** 32 - 1),
+  after: NAME,
+  children: FLAG,
+};
 
 /**
  * @param {string} owner @param {api.TaskFilter} filter @param {Record<string, Kind>} kinds
@@ -42,7 +50,7 @@ function queryOf(owner, filter, kinds) {
 
 /** @param {Query} query @param {api.Client} [client] */
 async function* pagesOf(query, client) {
-  const paged = { ...query, per_page: PAGE_TASKS_MAX };
+  const paged = { per_page: PAGE_TASKS_MAX, ...query };
   do {
     const page = await send(client, operations.listTasks(paged));
     yield page.tasks;
@@ -53,10 +61,25 @@ async function* pagesOf(query, client) {
 /** @param {api.ListFilter} filter @param {{ client?: api.Client }} options */
 async function* listTasks(filter = {}, options = {}) {
   const { client } = check("listTasks", options, { client: CLIENT });
-  const query = queryOf("listTasks", filter, { ...FILTERS, state: STATE });
-  const { state } = filter;
-  const states = state === "suspended" ? { suspended: true } : { state: state && [state] };
-  for await (const tasks of pagesOf({ ...query, ...states, jobs: true }, client)) yield* tasks;
+  const query = queryOf("listTasks", filter, LIST_FILTERS);
+  const { state, limit = Infinity, after, children = true } = filter;
+  const pages = pagesOf(
+    {
+      ...query,
+      ...(state === "suspended" ? { suspended: true } : { state: state && [state] }),
+      jobs: true,
+      no_children: !children || undefined,
+      previous: after,
+      per_page: Math.min(limit, PAGE_TASKS_MAX),
+    },
+    client,
+  );
+  let left = limit;
+  for await (const tasks of pages) {
+    yield* tasks.slice(0, left);
+    left -= tasks.length;
+    if (left <= 0) return;
+  }
 }
 
 /**
@@ -88,6 +111,21 @@ async function unfinishedTasks(query, client) {
   return found.sort((a, b) => (a.original < b.original ? -1 : 1)).map(({ id }) => id);
 }
 
+/**
+ * Deletes the schedules with the query's key whose tasks match it.
+ * @param {Query} query @param {{ client?: api.Client, cancel?: boolean }} options
+ */
+async function deleteSchedules({ key, code, label }, { client, cancel }) {
+  const outcome = { deleted: 0, kept: /** @type {api.schemas.KeptTask[]} */ ([]) };
+  for await (const one of key ? allSchedules(key, client) : []) {
+    if ((code && one.task?.code !== code) || (label && one.task?.label !== label)) continue;
+    if (isLive(one) && !cancel) {
+      outcome.kept.push({ task: one.id, reason: "The schedule has not ended" });
+    } else if (await Schedule.erase(one, client)) outcome.deleted += 1;
+  }
+  return outcome;
+}
+
 /** @type {typeof api.deleteTasks} */
 async function deleteTasks(filter, options = {}) {
   const checked = check("deleteTasks", options, { client: CLIENT, cancel: FLAG, waitMs: DURATION });
@@ -97,8 +135,10 @@ async function deleteTasks(filter, options = {}) {
     throw new TypeError("deleteTasks needs a function, key or label.");
   }
   const deadline = performance.now() + waitMs;
+  // They go first, so that they create no task after the list was read.
+  const schedules = await deleteSchedules(query, checked);
   /** @type {api.Deletion} */
-  const outcome = { deleted: 0, kept: [] };
+  const outcome = { deleted: 0, kept: [], schedules: schedules.deleted };
   for (let pauseMs = REPEAT_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, REPEAT_MS_MAX)) {
     if (cancel) await deleteAll(await unfinishedTasks(query, client), outcome, checked);
     outcome.kept = [];
@@ -109,7 +149,9 @@ async function deleteTasks(filter, options = {}) {
       await deleteAll(ids, outcome, { client });
     }
     const leftMs = deadline - performance.now();
-    if (outcome.kept.length === 0 || leftMs <= 0) return outcome;
+    if (outcome.kept.length === 0 || leftMs <= 0) {
+      return { ...outcome, kept: [...outcome.kept, ...schedules.kept] };
+    }
     await pause(Math.min(pauseMs, leftMs));
   }
 }

@@ -367,6 +367,34 @@ exports.cancelSchedule = (schedule) => ({
 });
 
 /**
+ * @param {schemas.ListSchedulesQuery} query
+ * @returns {Request<schemas.ListSchedulesResponse>}
+ */
+exports.listSchedules = (query = {}) => ({
+  method: "GET",
+  path: `/schedules`,
+  query,
+});
+
+/**
+ * @param {string} schedule
+ * @returns {Request<schemas.RunScheduleResponse>}
+ */
+exports.runSchedule = (schedule) => ({
+  method: "POST",
+  path: `/schedules/${encodeURIComponent(schedule)}/run`,
+});
+
+/**
+ * @param {string} schedule
+ * @returns {Request<schemas.DeleteScheduleResponse>}
+ */
+exports.deleteSchedule = (schedule) => ({
+  method: "DELETE",
+  path: `/schedules/${encodeURIComponent(schedule)}`,
+});
+
+/**
  * @param {string} queue
  * @param {schemas.PutQueueRequest} body
  * @returns {Request<schemas.Queue>}

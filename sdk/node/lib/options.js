@@ -44,6 +44,29 @@ const ITERABLE = ["an array or iterable", (value) => OBJECT[1](value) && Symbol.
 /** @type {Kind} */
 const SIGNAL = ["an AbortSignal", (value) => typeof value?.aborted === "boolean"];
 const PRIORITY = oneOf(["low", "medium", "high"]);
+/** @type {Kind} */
+const SERIAL = [
+  "a safe integer of 0 or more, or a bigint below 2n ** 64n",
+  (value) =>
+    (Number.isSafeInteger(value) || typeof value === "bigint") && value >= 0 && value < 2 ** 64,
+];
+/** @type {Kind} */
+const LIMIT_NAME = [
+  '1 to 64 ASCII letters, digits, dots, dashes or underscores that start with a letter or a digit, other than "none"',
+  (value) => typeof value === "string" && /^(?!none$)[A-Za-z0-9][\w.-]{0,63}$/.test(value),
+];
+const LIMITS_MAX = 4;
+const AMOUNT = between(1, 1_000_000_000);
+/** @type {Kind} */
+const COST = [
+  `${AMOUNT[0]}, or an object with such integers for 1 to ${LIMITS_MAX} names of limits`,
+  (value) => {
+    if (typeof value !== "object") return AMOUNT[1](value);
+    const entries = Array.isArray(value) ? [] : Object.entries(value ?? {});
+    const isCounted = entries.length > 0 && entries.length <= LIMITS_MAX;
+    return isCounted && entries.every(([name, amount]) => LIMIT_NAME[1](name) && AMOUNT[1](amount));
+  },
+];
 
 /** @type {<T>(what: string, value: T, kind: Kind) => T} */
 function expect(what, value, [description, accepts]) {
@@ -74,6 +97,7 @@ function check(owner, options, kinds) {
 
 module.exports = {
   ARRAY,
+  COST,
   COUNT,
   DELAY,
   DURATION,
@@ -81,11 +105,14 @@ module.exports = {
   FUNCTION,
   HEADER,
   ITERABLE,
+  LIMITS_MAX,
+  LIMIT_NAME,
   NUMBER,
   NAME,
   NAMES,
   OBJECT,
   PRIORITY,
+  SERIAL,
   SIGNAL,
   TEXT,
   between,

@@ -6,14 +6,16 @@
 const { createHash } = require("node:crypto");
 const { isDate } = require("node:util").types;
 const { CLIENT, send } = require("./client.js");
-const { Rejected, isRejected } = require("./errors.js");
+const { BessemerError, Rejected, isRejected } = require("./errors.js");
+const { TaskHandle } = require("./handles.js");
+const { stringify } = require("./json.js");
 const operations = require("./operations.js");
 const { COUNT, DURATION, NAME, check, expect, oneOf } = require("./options.js");
-const { collect, refuseSupersede } = require("./calls.js");
-const postponed = require("./postponed.js");
+const { checkWayIn, collect } = require("./calls.js");
 const releases = require("./releases.js");
 
 /** @import * as api from "./api.js" */
+/** @typedef {Parameters<typeof operations.createSchedules>[0]["schedules"][0]} Body */
 
 /** @type {import("./options.js").Kind} */
 const TIME = ["a valid Date", (value) => isDate(value) && value.getTime() >= 0];
@@ -35,8 +37,9 @@ const EARLIER_MAX = 16;
 const REMEMBERED_MS = 366 * 86_400_000;
 /** This outlasts the cluster's memory of an ended schedule. */
 const DELETED_MS = 8 * 86_400_000;
-/** The cluster does not store these fields of a scheduled task. */
-const UNSTORED = ["traceparent", "tracestate", "accept_unknown"];
+const PAGE_SCHEDULES_MAX = 100;
+/** How often a day one definition can be erased and set again. */
+const ERASURES_MAX = 100;
 /** @type {Record<string, unknown>} */
 const DEFAULTS = { time_zone: "UTC", overlap: "allow", catch_up: "one", delay_ms: 0 };
 const FALLBACKS = { pool: "default", timeout_ms: 3_600_000 };
@@ -44,7 +47,7 @@ const FALLBACKS = { pool: "default", timeout_ms: 3_600_000 };
 /** The order of the keys does not matter. @param {object} value */
 function digest(value) {
   const entries = Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1));
-  return createHash("sha256").update(JSON.stringify(entries)).digest("hex").slice(0, 32);
+  return createHash("sha256").update(stringify(entries)).digest("hex").slice(0, 32);
 }
 
 /**
@@ -57,9 +60,13 @@ function definition(schedule) {
   const timing = { start, every_ms, cron, time_zone, end_at_ms, runs_max, overlap, catch_up };
   // The cluster lists the costs in any order.
   const limit_costs = task.limit_costs && digest(task.limit_costs);
-  const fields = Object.entries({ ...task, limit_costs, ...timing }).filter(
-    ([name, value]) => !UNSTORED.includes(name) && ![undefined, "", DEFAULTS[name]].includes(value),
-  );
+  // The client adds `accept_unknown` by itself while the function is not registered.
+  const fields = Object.entries({
+    ...task,
+    accept_unknown: undefined,
+    limit_costs,
+    ...timing,
+  }).filter(([name, value]) => ![undefined, "", DEFAULTS[name]].includes(value));
   return Object.fromEntries(fields);
 }
 
@@ -73,6 +80,9 @@ function matches(found, body) {
   const implied = { ...FALLBACKS, start: stored.start };
   return digest({ ...implied, ...stored }) === digest({ ...implied, ...definition(body) });
 }
+
+/** @param {api.schemas.Schedule | null} found */
+const isLive = (found) => found?.state === "active" || found?.state === "paused";
 
 /** @param {{ id: string } | null} [found] */
 const deletionMark = (found) => `deleted ${found?.id ?? ""}`;
@@ -109,7 +119,7 @@ class Schedule {
     if ((timing.everyMs ?? timing.cron ?? timing.startAt) === undefined) {
       throw new TypeError("A schedule needs everyMs, cron or startAt.");
     }
-    refuseSupersede("a schedule", [call]);
+    checkWayIn(timing.everyMs || timing.cron ? "Schedule" : "OneTimeSchedule", [call]);
     const body = {
       name: this.name,
       // A schedule outlives releases, and its unfit tasks must not pile up.
@@ -123,7 +133,7 @@ class Schedule {
       overlap: timing.overlap,
       catch_up: timing.catchUp,
     };
-    await this.#replace(digest(definition(body)), () => this.#define(body), call.task.code);
+    await this.#replace(digest(definition(body)), () => this.#define(body));
   }
 
   async status() {
@@ -132,12 +142,16 @@ class Schedule {
   }
 
   async pause() {
-    await postponed.apply(this.name, () => send(this.#client, operations.pauseSchedule(this.name)));
+    await send(this.#client, operations.pauseSchedule(this.name));
   }
 
   async resume() {
-    const request = operations.resumeSchedule(this.name);
-    await postponed.apply(this.name, () => send(this.#client, request));
+    await send(this.#client, operations.resumeSchedule(this.name));
+  }
+
+  async run() {
+    const { id } = await send(this.#client, operations.runSchedule(this.name));
+    return new TaskHandle(id, { client: this.#client });
   }
 
   async delete() {
@@ -153,18 +167,17 @@ class Schedule {
    * Applies the change, unless an import would restore a definition that has been replaced.
    * @param {string} fingerprint @param {() => Promise<unknown>} change
    */
-  async #replace(fingerprint, change, code = "") {
+  async #replace(fingerprint, change) {
     if (!releases.isImporting()) {
       releases.changes.delete(this.name);
-      return postponed.apply(this.name, change, code);
+      return change();
     }
     const imported = async () => (await this.#recall(EARLIER))?.split(" ") ?? [];
-    const record = async () => {
+    const apply = async () => {
       await change();
       const others = (await imported()).filter((one) => one !== fingerprint).slice(-EARLIER_MAX);
       await this.#remember([...others, fingerprint].join(" "), REMEMBERED_MS, EARLIER);
     };
-    const apply = () => postponed.apply(this.name, record, code);
     const isSkipped = (await imported()).slice(0, -1).includes(fingerprint);
     releases.remember(this.name, apply, isSkipped);
     if (!isSkipped) await apply();
@@ -185,7 +198,7 @@ class Schedule {
     await send(this.#client, request).catch(ignoreRejected);
   }
 
-  /** @param {Parameters<typeof operations.createSchedules>[0]["schedules"][0]} body */
+  /** @param {Body} body */
   async #define(body) {
     const found = await this.#read();
     const remembered = await this.#recall();
@@ -195,19 +208,69 @@ class Schedule {
     const hasFinished =
       (canEnd && remembered === fingerprint) || (isSame && remembered !== deletionMark(found));
     const update = () => send(this.#client, operations.updateSchedule(this.name, body));
-    if (found?.state === "active" || found?.state === "paused") {
+    if (isLive(found)) {
       if (!isSame) await update();
       // An unchanged schedule may have its last run before the update arrives.
       else if (remembered !== fingerprint) await update().catch(nullIf("TimetableInvalid"));
     } else if (found?.state === "cancelled" || !hasFinished) {
-      // Processes that start together share the key. The name alone would not stop a second
-      // schedule, because the first one may end at once.
-      const options = { idempotencyKey: `schedule-${digest([found?.id, body])}` };
-      const create = send(this.#client, operations.createSchedules({ schedules: [body] }), options);
-      if (!(await create.catch(nullIf("ScheduleNameTaken")))) await update();
+      if (!(await this.#create(body, found?.id))) await update();
     }
     if (canEnd || remembered !== fingerprint) await this.#remember(fingerprint, REMEMBERED_MS);
   }
+
+  /**
+   * Resolves to false if another schedule has the name.
+   * @param {Body} body @param {string} [previous] The id of the last schedule with this name.
+   */
+  async #create(body, previous) {
+    const request = operations.createSchedules({ schedules: [body] });
+    for (let erasures = 0; erasures <= ERASURES_MAX; erasures += 1) {
+      // Processes that start together share the key. The name alone would not stop a second
+      // schedule, because the first one may end at once.
+      const options = { idempotencyKey: `schedule-${digest([previous, body])}` };
+      const created = await send(this.#client, request, options).catch(nullIf("ScheduleNameTaken"));
+      if (!created || (await this.#read())) return Boolean(created);
+      // The key has returned a schedule that was erased since.
+      [previous] = created.ids;
+    }
+    throw new BessemerError(
+      `The schedule ${this.name} was erased over ${ERASURES_MAX} times in a day. Use another name.`,
+    );
+  }
+
+  /**
+   * Deletes a schedule with its payload. Resolves to false if it was gone already.
+   * @param {api.schemas.Schedule} found @param {api.Client} [client]
+   */
+  static async erase(found, client) {
+    // Otherwise the next `set` would take it for one that has had its last run.
+    if (found.name && isLive(found)) {
+      const schedule = new Schedule(found.name, { client });
+      if (await schedule.#recall()) await schedule.#remember(deletionMark(), DELETED_MS);
+    }
+    const request = operations.deleteSchedule(found.id);
+    return Boolean(await send(client, request).catch(nullIf("ScheduleMissing")));
+  }
 }
 
-module.exports = { Schedule };
+/** Includes cancelled ones. @param {string} [key] @param {api.Client} [client] */
+async function* allSchedules(key, client) {
+  /** @type {api.schemas.ListSchedulesQuery} */
+  const query = { key, per_page: PAGE_SCHEDULES_MAX };
+  do {
+    const page = await send(client, operations.listSchedules(query));
+    yield* page.schedules;
+    query.previous = page.next;
+  } while (query.previous);
+}
+
+/** @type {typeof api.listSchedules} */
+async function* listSchedules(filter = {}, options = {}) {
+  const { client } = check("listSchedules", options, { client: CLIENT });
+  const { key } = check("listSchedules", filter, { key: NAME });
+  // Ignoring an undefined key would list the schedules of every customer.
+  if ("key" in filter) expect("Option key of listSchedules", key, NAME);
+  for await (const one of allSchedules(key, client)) if (one.state !== "cancelled") yield one;
+}
+
+module.exports = { Schedule, allSchedules, isLive, listSchedules };

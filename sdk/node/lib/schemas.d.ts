@@ -33,6 +33,12 @@ export interface NewTask {
   checked_arguments?: boolean | null;
 }
 
+export interface OutboxRow {
+  written_at_us: number;
+  writer?: string | null;
+  caller_key?: string | null;
+}
+
 export interface Attempt {
   number: number;
   runner: string;
@@ -244,10 +250,39 @@ export interface StreamUrl {
   expires_at_ms: number;
 }
 
+export interface NewTaskOutput {
+  code: string;
+  payload?: string;
+  payload_base64?: string;
+  priority?: "low" | "medium" | "high";
+  timeout_ms?: number;
+  delay_ms: number;
+  pool: string;
+  label: string;
+  traceparent: string;
+  tracestate: string;
+  unique?: string;
+  replace?: boolean;
+  delay_max_ms?: number;
+  expires_ms?: number;
+  reference?: string;
+  once?: string;
+  retry_of?: string;
+  key?: string;
+  accept_unknown?: boolean;
+  inherited_key?: string;
+  early_id?: string;
+  supersede?: number;
+  cost?: number;
+  limit_costs?: Record<string, number>;
+  checked_arguments?: boolean;
+}
+
 export interface TaskDestinationOutput {
   queue?: string;
   code?: string;
   pool?: string;
+  task?: NewTaskOutput;
 }
 
 export interface TaskGroup {
@@ -285,6 +320,7 @@ export interface TaskDestination {
   queue?: string | null;
   code?: string | null;
   pool?: string | null;
+  task?: NewTask | null;
 }
 
 export interface NewTaskGroupMember {
@@ -415,34 +451,6 @@ export interface NewSchedule {
   name?: string | null;
 }
 
-export interface NewTaskOutput {
-  code: string;
-  payload?: string;
-  payload_base64?: string;
-  priority?: "low" | "medium" | "high";
-  timeout_ms?: number;
-  delay_ms: number;
-  pool: string;
-  label: string;
-  traceparent: string;
-  tracestate: string;
-  unique?: string;
-  replace?: boolean;
-  delay_max_ms?: number;
-  expires_ms?: number;
-  reference?: string;
-  once?: string;
-  retry_of?: string;
-  key?: string;
-  accept_unknown?: boolean;
-  inherited_key?: string;
-  early_id?: string;
-  supersede?: number;
-  cost?: number;
-  limit_costs?: Record<string, number>;
-  checked_arguments?: boolean;
-}
-
 export interface Schedule {
   id: string;
   task?: NewTaskOutput;
@@ -483,6 +491,18 @@ export interface ResumeScheduleResponse {
 export interface CancelScheduleResponse {
 }
 
+export interface ListSchedulesResponse {
+  schedules: Array<Schedule>;
+  next?: string;
+}
+
+export interface RunScheduleResponse {
+  id: string;
+}
+
+export interface DeleteScheduleResponse {
+}
+
 export interface DeadLetter {
   queue: string;
   max_reservations: number;
@@ -493,6 +513,7 @@ export interface QueueWorkerOutput {
   pool: string;
   timeout_ms?: number;
   batch?: number;
+  task?: NewTaskOutput;
 }
 
 export interface SubscriberOutput {
@@ -505,6 +526,7 @@ export interface SubscriberOutput {
   delivered_on_202?: boolean;
   webhook_id?: "unique" | "message_id";
   paused?: boolean;
+  task?: NewTaskOutput;
 }
 
 export interface PushSettings {
@@ -584,6 +606,7 @@ export interface QueueWorker {
   pool?: string | null;
   timeout_ms?: number | null;
   batch?: number | null;
+  task?: NewTask | null;
 }
 
 export interface Subscriber {
@@ -596,6 +619,7 @@ export interface Subscriber {
   delivered_on_202?: boolean | null;
   webhook_id?: "unique" | "message_id" | null;
   paused?: boolean | null;
+  task?: NewTask | null;
 }
 
 export interface PushPatch {
@@ -733,6 +757,7 @@ export interface SendOutboxRowsResponse {
 export interface OutboxSubmit {
   key: string;
   tasks: Array<NewTask>;
+  outbox?: OutboxRow | null;
 }
 
 export interface KeySettingsOutput {
@@ -769,6 +794,7 @@ export interface BulkDeleteTasksResponse {
 
 export interface SubmitTasksRequest {
   tasks: Array<NewTask>;
+  outbox?: OutboxRow | null;
 }
 
 export interface GetTaskQuery {
@@ -791,6 +817,7 @@ export interface InvokeCodeQuery {
   tracestate?: string;
   key?: string;
   accept_unknown?: boolean;
+  task?: NewTask;
 }
 
 export interface GetInvocationQuery {
@@ -861,11 +888,13 @@ export interface CreateTaskGroupRequest {
   callback_on_success?: boolean | null;
   then_accept_unknown?: boolean | null;
   then_inherited_key?: string | null;
+  outbox?: OutboxRow | null;
 }
 
 export interface AddTaskGroupMembersRequest {
   tasks: Array<NewTaskGroupMember>;
   seal?: boolean | null;
+  outbox?: OutboxRow | null;
 }
 
 export interface GetTaskGroupQuery {
@@ -936,6 +965,13 @@ export interface UpdateScheduleRequest {
   overlap?: "allow" | "skip" | "replace" | "queue" | null;
   catch_up?: "one" | "never" | "all" | null;
   name?: string | null;
+}
+
+export interface ListSchedulesQuery {
+  previous?: string;
+  per_page?: number;
+  stale?: boolean;
+  key?: string;
 }
 
 export interface PutQueueRequest {

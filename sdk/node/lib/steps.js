@@ -3,7 +3,7 @@
 
 const { AsyncResource } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
-const { collect, refuseSupersede } = require("./calls.js");
+const { checkWayIn, collect } = require("./calls.js");
 const { readChildren, submitChildren } = require("./children.js");
 const { isPacked, unpack } = require("./codec.js");
 const {
@@ -173,7 +173,7 @@ async function waitTasks(race, name, given, options = {}) {
   const { calls, client } = collect("waitTasks", given);
   if (client)
     throw new StepError(`The calls of ${name} use the task's token. Remove their client.`);
-  orStepError(() => refuseSupersede("waitTasks", calls));
+  orStepError(() => checkWayIn("Member", calls));
   const { group, children } = await wait(race, name, "tasks", timeoutMs, calls);
   if (!group) return [];
   /** @type {unknown[]} */

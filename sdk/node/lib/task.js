@@ -6,7 +6,7 @@ const { Call, SUBMIT_OPTIONS } = require("./calls.js");
 const { callbackPreparers, defined } = require("./definitions.js");
 const { taskSubmission } = require("./handles.js");
 const { countArguments, encodeArguments, parameterNames } = require("./json.js");
-const { LIMITS, checkCost, keyControls } = require("./limits.js");
+const { LIMITS, keyControls } = require("./limits.js");
 const operations = require("./operations.js");
 const { DURATION, FUNCTION, NAME, between, check, expect, oneOf } = require("./options.js");
 const { DEFINITION, hookTasks } = require("./runtime/modules.cjs");
@@ -91,7 +91,6 @@ function reference(name, about, options = {}) {
     submit: (...args) => taskSubmission(async () => prepare(...args).submit()),
     options(more) {
       const checked = check(name, more, SUBMIT_OPTIONS);
-      if (definition) checkCost(name, definition.settings, checked.cost);
       return reference(name, about, { ...options, ...checked });
     },
   };

@@ -27,11 +27,17 @@ function withAcceptUnknown(request, accepts) {
   }
   /** @param {Record<string, any>} task */
   const changes = (task) => !task.accept_unknown && accepts(task.code);
+  /** @param {Record<string, any>} task */
+  const waiting = (task) => (changes(task) ? { ...task, accept_unknown: true } : task);
+  const body = Object(request.body);
+  // The SDK creates or updates one schedule at a time.
+  const schedule = request.path.startsWith("/schedules") && (body.schedules?.[0] ?? body);
+  if (schedule?.task && changes(schedule.task)) {
+    const changed = { ...schedule, task: waiting(schedule.task) };
+    return { ...request, body: body.schedules ? { schedules: [changed] } : changed };
+  }
   if (!tasksOf(request).some(changes)) return request;
-  const tasks = tasksOf(request).map((task) =>
-    changes(task) ? { ...task, accept_unknown: true } : task,
-  );
-  return { ...request, body: { ...request.body, tasks } };
+  return { ...request, body: { ...body, tasks: tasksOf(request).map(waiting) } };
 }
 
 /**
@@ -48,4 +54,4 @@ function waitingForms(request, accepts) {
   return forms;
 }
 
-module.exports = { imported, tasksOf, waitingForms, withAcceptUnknown };
+module.exports = { imported, tasksOf, waitingForms };

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { mock, test } from "node:test";
-import { Client, group, Limit, remote, Schedule, task, testing, waitTasks } from "bessemer";
+import { Client, group, Limit, remote, Schedule, task, testing } from "bessemer";
 import { decodeRow, encodeRow } from "../lib/outbox/format.js";
 import { language, schema, upload } from "./schemas.mjs";
 
@@ -106,9 +106,9 @@ test("a bigint keeps its digits in a request and in an outbox's row", async (t) 
     .submit();
   assert.match(bodies[0], /"supersede":9223372036854775809,"limit_costs":\{"tokens":9\}/);
   const tasks = [remote("pair").options(options).prepare().task];
-  const row = encodeRow([{ request: { path: "/tasks", body: { tasks } }, trace: {} }]);
+  const row = encodeRow([{ request: { path: "/tasks", body: { tasks } }, trace: {} }], {});
   const [{ request }] = decodeRow({ id: "0".repeat(32), ...row });
-  assert.deepEqual([row.version, request.body.tasks[0].supersede], [2, options.supersede]);
+  assert.deepEqual([row.version, request.body.tasks[0].supersede], [3, options.supersede]);
 });
 
 test("a cost is recorded, also in a group, and a schedule keeps it", async () => {
@@ -126,7 +126,8 @@ test("a cost is recorded, also in a group, and a schedule keeps it", async () =>
     calls.map((call) => call.options),
     [{ cost: 1800 }, { cost: { tokens: 9 } }],
   );
-  assert.throws(() => priced.options({ cost: { token: 9 } }), /lacks. Use requests or tokens/);
+  // The manifest may give the function a limit that its definition does not name.
+  assert.deepEqual(priced.options({ cost: { more: 9 } }).prepare().task.limit_costs, { more: 9 });
 });
 
 test("bad input", async () => {
@@ -143,9 +144,6 @@ test("bad input", async () => {
   assert.throws(() => pair.options({ supersede: 0 }).prepare(), /needs unique/);
   assert.throws(() => newest.options({ replace: true }).prepare(), /Omit replace/);
   assert.throws(() => newest.options({ once: "a" }).prepare(), /Omit once/);
-  assert.throws(() => group([newest.prepare()]), /Submit it directly/);
-  await assert.rejects(waitTasks("a", [newest.prepare()]), /Submit it directly/);
-  await assert.rejects(new Schedule("s").set(newest.prepare(), { cron: "@daily" }), /directly/);
   assert.throws(() => task("t", { args: upload }, Number), /array with a Standard Schema/);
   assert.throws(() => task("t", { args: [] }, Number), /1 parameter, but args has 0 schemas/);
   assert.throws(() => task("t", { batch: 2, args: [upload, upload] }, Number), /one schema/);

@@ -53,7 +53,7 @@ test("an option is never ignored", () => {
   assert.throws(() => task(() => {}), /first argument/);
   assert.throws(() => new Retry({ afterMs: 5 }), /must be a string/);
   assert.throws(() => group([notify(1)]), /must be the result of prepare/);
-  assert.throws(() => group([]).callback(notify.options({ key: "a" })), /option key/);
+  assert.throws(() => group([]).callback(notify.options({ member: "a" })), /option member/);
   const elsewhere = notify.options({ client: new Client() }).prepare();
   assert.throws(() => group([elsewhere, notify.prepare()]), /same client/);
 });

@@ -41,7 +41,7 @@ test("eager mode ignores limits and deletes tasks", async (t) => {
     assert.deepEqual([await first.delete(), await first.delete()], [true, false]);
     assert.equal(await TaskHandle.find("r"), undefined);
     assert.equal((await pay.options({ once: "a" }).submit()).id, first.id);
-    assert.deepEqual(await deleteTasks({ key: "acme" }), { deleted: 1, kept: [] });
+    assert.deepEqual(await deleteTasks({ key: "acme" }), { deleted: 1, kept: [], schedules: 0 });
     await assert.rejects(second.result(), { code: "TaskMissing" });
     assert.equal(await other.result(), 1);
   });

@@ -239,7 +239,11 @@ eagerly("one call erases a customer, without hooks", async () => {
   const handle = await parent.options({ key: "acme", reference: "order" }).submit(1);
   await ingest.options({ key: "globex" }).submit(2);
   assert.equal((await deleteTasks({ key: "acme" })).kept.length, 2);
-  assert.deepEqual(await deleteTasks({ key: "acme" }, { cancel: true }), { deleted: 2, kept: [] });
+  assert.deepEqual(await deleteTasks({ key: "acme" }, { cancel: true }), {
+    deleted: 2,
+    kept: [],
+    schedules: 0,
+  });
   assert.deepEqual([await listed({}, "key"), log], [["globex"], ["split 2"]]);
   assert.equal(await TaskHandle.find("order"), undefined);
   await assert.rejects(handle.status(), { code: "TaskMissing" });

@@ -39,7 +39,9 @@ class TestRows {
     // Only the caller that deletes the row sends it, also if its task calls `flush`.
     if (!row || (await this.#table.delete([id])).length === 0) return;
     this.#modes.delete(id);
-    for (const { request, trace } of decodeRow(row)) await mode.send(request, { trace });
+    for (const { request, trace } of decodeRow(row)) {
+      await mode.send(request, { trace, idempotencyKey: request.body.outbox.caller_key });
+    }
   }
 }
 

@@ -2,34 +2,34 @@
 // Invariant: whatever a row contains, `decodeRow` returns only submits of tasks and groups, because
 // its sender may have more rights than its writer.
 
+const { batchKey } = require("../batches.js");
 const { stringify } = require("../json.js");
 const { HEADER, NAME, OBJECT } = require("../options.js");
 const { parseJson } = require("../runtime/bodies.cjs");
-const { tasksOf } = require("../unregistered.js");
+const { OUTBOX_FIELDS } = require("../task-options.js");
 
 /** @import * as api from "../api.js" */
 /** @import { Request } from "../client.js" */
 /** @typedef {Record<string, any>} Json */
 /** @typedef {{ request: Request<unknown>, trace: { traceparent?: string, tracestate?: string } }} Traced */
 
-const VERSIONS = [1, 2];
-/** A row with one of these or an inherited key has version 2. */
-const VERSION_2_FIELDS = ["early_id", "supersede", "cost", "limit_costs", "checked_arguments"];
+const VERSION = 3;
+const VERSIONS = [1, 2, VERSION];
 const KEY_PREFIX = "bessemer-outbox:";
-const COMMON_FIELDS = [
-  ...["code", "payload", "priority", "timeout_ms", "delay_ms", "pool", "label", "key"],
-  ...["traceparent", "tracestate", "accept_unknown", "inherited_key"],
-  ...["cost", "limit_costs", "checked_arguments"],
-];
-const TASK_FIELDS = [
-  ...COMMON_FIELDS,
-  ...["expires_ms", "unique", "supersede", "once", "reference", "early_id"],
-];
-const MEMBER_FIELDS = [...COMMON_FIELDS, "name"];
+const TASK_FIELDS = ["code", "payload", ...OUTBOX_FIELDS];
+const MEMBER_FIELDS = [...TASK_FIELDS, "name"];
 const GROUP_FIELDS = [
-  ...["name", "tasks", "seal"],
-  ...["then", "then_payload", "then_inherited_key", "callback_on_success"],
+  ...["name", "tasks", "seal", "callback_on_success"],
+  ...["then", "then_payload", "then_inherited_key", "then_accept_unknown"],
 ];
+
+let lastWrittenAtUs = 0;
+
+/** The time for a new row. It increases strictly, so that `replace` keeps the later arguments. */
+function writtenAtUs() {
+  lastWrittenAtUs = Math.max(Date.now() * 1000, lastWrittenAtUs + 1);
+  return lastWrittenAtUs;
+}
 
 /** Python compares a path as text, and escapes more than `encodeURIComponent`. @param {string} path */
 const escapeReserved = (path) =>
@@ -44,31 +44,28 @@ const withInheritedKey = (body, key) => ({
   then_inherited_key: body.then && key,
 });
 
-/** @param {Traced[]} requests @param {string} [key] */
-const encodeBody = (requests, key) =>
-  stringify({
-    requests: requests.map(({ request: { path, body }, trace }) => ({
-      path: escapeReserved(path.slice(1)),
-      body: key ? withInheritedKey(Object(body), key) : body,
-      trace: trace.traceparent ? trace : undefined,
-    })),
-  });
-
-/** @param {Traced[]} requests @param {string} [key] That of the task that writes the row. */
-function encodeRow(requests, key) {
-  const body = encodeBody(requests, key);
-  const hasNewField = requests
-    .flatMap(({ request }) => tasksOf(request))
-    .some((task) => VERSION_2_FIELDS.some((field) => task[field] !== undefined));
-  return { body, version: hasNewField || (key && body !== encodeBody(requests)) ? 2 : 1 };
+/**
+ * @param {Traced[]} requests
+ * @param {{ writer?: string, key?: string, callerKey?: string }} origin The id and the key of the
+ *   task that writes the row, and the application's idempotency key.
+ */
+function encodeRow(requests, { writer, key, callerKey }) {
+  const written_at_us = writtenAtUs();
+  const stored = requests.map(({ request: { path, body }, trace }, index) => ({
+    path: escapeReserved(path.slice(1)),
+    body: {
+      ...(key ? withInheritedKey(Object(body), key) : body),
+      outbox: { written_at_us, writer, caller_key: callerKey && batchKey(callerKey, index).trim() },
+    },
+    trace: trace.traceparent ? trace : undefined,
+  }));
+  return { body: stringify({ requests: stored }), version: VERSION };
 }
 
 /** Returns a copy without absent values. @type {(what: string, value: any, allowed: string[]) => Json} */
 function only(what, value, allowed) {
   if (!OBJECT[1](value) || Array.isArray(value)) throw new Error(`${what} is not an object`);
-  const fields = Object.entries(value).filter(
-    ([name, one]) => one !== null && !(name === "replace" && one === false),
-  );
+  const fields = Object.entries(value).filter(([, one]) => one !== null);
   const [other] = fields.find(([name]) => !allowed.includes(name)) ?? [];
   if (other !== undefined) throw new Error(`${what} cannot have the field ${other}`);
   return Object.fromEntries(fields);
@@ -81,7 +78,7 @@ function withTasks({ tasks = [], ...rest }, allowed) {
 }
 
 /**
- * @param {Json} stored
+ * @param {Json} stored Its body is without `outbox`.
  * @param {Json} [first] The row's first request, unless this is it.
  * @returns {{ path: string, body: Json }}
  */
@@ -93,7 +90,8 @@ function checkRequest({ path, body }, first) {
   }
   if (path === "task-groups" && !first) {
     const group = withTasks(only("a group", body, GROUP_FIELDS), MEMBER_FIELDS);
-    if ("then" in group) only("a group's callback", group.then, ["code", "pool"]);
+    const { task = {} } = only("a group's callback", group.then ?? {}, ["code", "pool", "task"]);
+    only("a group's callback", task, TASK_FIELDS);
     return { path, body: group };
   }
   const name = first?.path === "task-groups" && first.body.name;
@@ -112,13 +110,19 @@ function checkRequest({ path, body }, first) {
  * @param {api.OutboxRow} row
  * @returns {(Traced & { request: { body: Json }, idempotencyKey: string })[]}
  */
-function decodeRow({ id, body }) {
+function decodeRow({ id, version, body }) {
   if (!/^[0-9a-f]{32}$/.test(id)) throw new Error("its id is not 32 hexadecimal digits");
   const { requests } = only("the body", parseJson(body), ["requests"]);
   if (!Array.isArray(requests) || requests.length === 0) throw new Error("it has no requests");
   return requests.map((one, index) => {
     const stored = only("a request", one, ["path", "body", "trace"]);
+    let outbox;
+    if (version === VERSION) {
+      ({ outbox, ...stored.body } = Object(stored.body));
+      only("outbox", outbox, ["written_at_us", "writer", "caller_key"]);
+    }
     const { path, body } = checkRequest(stored, index > 0 ? requests[0] : undefined);
+    if (outbox) body.outbox = outbox;
     const trace = only("a trace", stored.trace ?? {}, ["traceparent", "tracestate"]);
     if (!Object.values(trace).every(HEADER[1])) throw new Error("a trace is not printable ASCII");
     const idempotencyKey = KEY_PREFIX + (requests.length > 1 ? `${id}:${index}` : id);
@@ -126,14 +130,19 @@ function decodeRow({ id, body }) {
   });
 }
 
-/** Delays and expiries count from the submit. @type {(task: Json, ageMs: number) => Json} */
-function aged(task, ageMs) {
-  const { delay_ms, expires_ms } = task;
-  return {
+/**
+ * The tasks to send. Without `outbox`, which versions 1 and 2 lack, the cluster does not know the
+ * row's age, so the sender subtracts it from delays and expiries.
+ * @type {(body: Json, row: api.OutboxRow) => Json[]}
+ */
+function agedTasks({ tasks, outbox }, { createdMs }) {
+  if (outbox) return tasks;
+  const ageMs = Math.max(0, Date.now() - createdMs);
+  return tasks.map((/** @type {Json} */ task) => ({
     ...task,
-    ...(delay_ms > 0 && { delay_ms: Math.max(0, delay_ms - ageMs) }),
-    ...(expires_ms >= 0 && { expires_ms: expires_ms - ageMs }),
-  };
+    ...(task.delay_ms > 0 && { delay_ms: Math.max(0, task.delay_ms - ageMs) }),
+    ...(task.expires_ms >= 0 && { expires_ms: task.expires_ms - ageMs }),
+  }));
 }
 
-module.exports = { VERSIONS, aged, decodeRow, encodeRow };
+module.exports = { KEY_PREFIX, VERSIONS, agedTasks, decodeRow, encodeRow, writtenAtUs };

@@ -96,7 +96,7 @@ class OutboxHandle {
     }
     throw new BessemerError(
       `The job of outbox row ${row} does not exist. Its transaction is still open or was rolled ` +
-        "back, or the job expired, was discarded, or has left the history.",
+        "back, or the job was discarded or has left the history.",
     );
   }
 }

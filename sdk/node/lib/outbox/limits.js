@@ -1,6 +1,8 @@
 // Checks the cluster's fixed limits before the commit. A row that breaks one could never be sent.
 
+const { batchKey } = require("../batches.js");
 const { tasksOf } = require("../unregistered.js");
+const { KEY_PREFIX } = require("./format.js");
 
 /** @import { Request } from "../client.js" */
 /** @typedef {Record<string, any>} Json */
@@ -52,6 +54,12 @@ function checkTask(task) {
   const afterMs = (task.expires_ms ?? delay_ms + 1) - delay_ms;
   const exceeds = afterMs > 0 && afterMs <= DELAY_MS_MAX;
   demand(exceeds, its("expiresMs"), "exceed the delay, by at most 366 days");
+  demand(!task.replace || task.unique, its("replace"), "come with unique");
+  if (task.delay_max_ms !== undefined) {
+    demand(task.replace, its("delayMaxMs"), "come with replace");
+    const isBetween = task.delay_max_ms >= delay_ms && task.delay_max_ms <= DELAY_MS_MAX;
+    demand(isBetween, its("delayMaxMs"), "be between the delay and 366 days");
+  }
   const format = "have the format of W3C Trace Context";
   demand(!traceparent || TRACEPARENT.test(traceparent.trim()), its("traceparent"), format);
   if (!tracestate) return;
@@ -68,14 +76,19 @@ function checkGroup({ name, then, then_payload }, members) {
   demand(members.length <= MEMBERS_MAX, "group", `have at most ${MEMBERS_MAX} members`);
   const { size } = new Set(members.map(({ code }) => code));
   demand(size <= GROUP_FUNCTIONS_MAX, "group", `have at most ${GROUP_FUNCTIONS_MAX} functions`);
-  if (then) checkTask({ ...then, payload: then_payload });
+  if (then) checkTask({ ...then.task, ...then, payload: then_payload });
 }
 
 /**
  * Throws a `TypeError` that names the option.
  * @param {Request<unknown>[]} requests Those of a row.
+ * @param {string} [callerKey]
  */
-function checkLimits(requests) {
+function checkLimits(requests, callerKey) {
+  if (callerKey) {
+    checkText(batchKey(callerKey, requests.length - 1), "idempotencyKey", NAME_BYTES_MAX);
+    demand(!callerKey.startsWith(KEY_PREFIX), "idempotencyKey", `not start with ${KEY_PREFIX}`);
+  }
   const tasks = requests.flatMap(tasksOf);
   tasks.forEach(checkTask);
   if (requests[0].path === "/task-groups") checkGroup(Object(requests[0].body), tasks);

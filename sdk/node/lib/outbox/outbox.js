@@ -2,15 +2,15 @@
 
 const { randomBytes } = require("node:crypto");
 const { split } = require("../batches.js");
-const { Call } = require("../calls.js");
+const { Call, collect, refuseMemberNames } = require("../calls.js");
 const { CLIENT, Client, clientOf, substitutes } = require("../client.js");
 const { requestingAttempt } = require("../context.js");
 const { BessemerError } = require("../errors.js");
 const { plans } = require("../group.js");
 const { attemptTrace } = require("../metadata.js");
 const operations = require("../operations.js");
-const { COUNT, ITERABLE, NAME, NAMES, SIGNAL, check, expect } = require("../options.js");
-const { withAcceptUnknown } = require("../unregistered.js");
+const { COUNT, HEADER, NAME, NAMES, SIGNAL, check, expect } = require("../options.js");
+const { waitingForms } = require("../unregistered.js");
 const { boundedQueryOf, queryOf } = require("./database.js");
 const { TEST_PROJECT, TestRows } = require("./eager.js");
 const { encodeRow } = require("./format.js");
@@ -27,29 +27,10 @@ const { MIGRATION, Table } = require("./table.js");
 /** @import { Traced } from "./format.js" */
 
 const LIST_ROWS_DEFAULT = 100;
-const ANY_ORDER = "Rows are sent in any order, so a late row could overwrite newer arguments";
-const UNSAFE = {
-  replace: `${ANY_ORDER}. Use supersede, with which the highest number wins`,
-  delayMaxMs: ANY_ORDER,
-  idempotencyKey: "The row's id is the key. Use once or unique to merge separate submits",
-  client: "Give the client to the Outbox instead",
-};
-const UNSAFE_IN_CALL = { ...UNSAFE, member: "It applies only in a group" };
-const NOT_IN_GROUP = "It does not apply in a group";
-const UNSAFE_IN_GROUP = {
-  ...UNSAFE,
-  expiresMs: "Leaving out an expired member would change the group's results",
-  unique: NOT_IN_GROUP,
-  once: NOT_IN_GROUP,
-  reference: NOT_IN_GROUP,
-};
 
-/** @param {object} options @param {Record<string, string>} reasons By the option's name. */
-function refuseUnsafe(options, reasons) {
-  for (const [name, reason] of Object.entries(reasons)) {
-    if ((Reflect.get(options, name) ?? false) === false) continue;
-    throw new TypeError(`An outbox refuses the option ${name}. ${reason}.`);
-  }
+/** @param {{ client?: api.Client }} options */
+function refuseClient({ client }) {
+  if (client) throw new TypeError("An outbox refuses the option client. Give it to the Outbox.");
 }
 
 const newId = () => randomBytes(16).toString("hex");
@@ -85,44 +66,54 @@ class Outbox {
    * @returns {Promise<any>}
    */
   async submit(transaction, job) {
-    if (job instanceof Call) return (await this.submitAll(transaction, [job]))[0];
+    if (job instanceof Call)
+      return (await this.#submitCalls(transaction, [job], ([call]) => call.options))[0];
     const plan = plans.get(job);
     if (!plan) throw new TypeError("An outbox takes the result of prepare() or of group().");
     const table = this.#tableIn(transaction);
-    refuseUnsafe(plan, UNSAFE);
+    refuseClient(plan);
     const id = newId();
     return plan.submitting(async (group, requests, outgoing) => {
-      for (const { options } of outgoing) refuseUnsafe(options, UNSAFE_IN_GROUP);
+      for (const { options } of outgoing) refuseClient(options);
       await this.#write(table, id, requests);
       return new OutboxHandle(id, { group }, this.#source);
     });
   }
 
-  /** @param {api.Sql} transaction @param {Iterable<api.Call>} given @returns {Promise<any[]>} */
-  async submitAll(transaction, given) {
+  /**
+   * @param {api.Sql} transaction @param {Iterable<api.Call>} given
+   * @param {Pick<api.RequestOptions, "idempotencyKey">} options
+   */
+  async submitAll(transaction, given, options = {}) {
+    const checked = check("submitAll", options, { idempotencyKey: HEADER });
+    const { calls } = collect("an outbox", given);
+    return this.#submitCalls(transaction, calls, () => checked);
+  }
+
+  /**
+   * @param {api.Sql} transaction @param {api.Call[]} calls
+   * @param {(outgoing: api.Call[]) => api.RequestOptions} optionsOf
+   * @returns {Promise<any[]>}
+   */
+  async #submitCalls(transaction, calls, optionsOf) {
     const table = this.#tableIn(transaction);
-    const calls = [...expect("The calls of an outbox", given, ITERABLE)];
-    for (const call of calls) {
-      expect("Each call of an outbox", call, [
-        "the result of prepare()",
-        (one) => one instanceof Call,
-      ]);
-    }
     if (calls.length === 0) return [];
     const id = newId();
     return Call.submitting(calls, async (outgoing) => {
-      const tasks = outgoing.map(({ task, options }) => {
-        refuseUnsafe(options, UNSAFE_IN_CALL);
-        return { ...task, early_id: newEarlyId() };
-      });
-      const requests = split(tasks).map((tasks) => ({
-        request: operations.submitTasks({ tasks }),
-      }));
-      await this.#write(table, id, requests);
-      return tasks.map(
-        ({ early_id, reference }) =>
-          new OutboxHandle(id, { id: early_id, reference: reference ?? early_id }, this.#source),
+      refuseMemberNames(outgoing);
+      for (const { options } of outgoing) refuseClient(options);
+      // The batches are those of a direct submit, so that the caller's key matches each of them.
+      const batches = split(outgoing.map(({ task }) => task)).map((tasks) =>
+        tasks.map((task) => ({ ...task, early_id: newEarlyId() })),
       );
+      const requests = batches.map((tasks) => ({ request: operations.submitTasks({ tasks }) }));
+      await this.#write(table, id, requests, optionsOf(outgoing).idempotencyKey);
+      return batches
+        .flat()
+        .map(
+          ({ early_id, reference }) =>
+            new OutboxHandle(id, { id: early_id, reference: reference ?? early_id }, this.#source),
+        );
     });
   }
 
@@ -172,19 +163,24 @@ class Outbox {
   /**
    * @param {Table} table @param {string} id
    * @param {(Pick<Traced, "request"> & Partial<Traced>)[]} requests
+   * @param {string} [callerKey]
    */
-  async #write(table, id, requests) {
-    checkLimits(requests.map(({ request }) => request));
+  async #write(table, id, requests, callerKey) {
+    checkLimits(
+      requests.map(({ request }) => request),
+      callerKey,
+    );
     const mode = substitutes.at(-1);
     const project = mode ? TEST_PROJECT : this.#sender.project;
     // A sweeper has another client, token and imports, so the row has what they decide.
     const accepts = mode ? () => false : Client.waitsFor(clientOf(this.#source.client));
+    const { TASK_ID: writer, TASK_KEY: key } = requestingAttempt() ?? {};
     const content = encodeRow(
       requests.map(({ request, trace = attemptTrace() }) => ({
-        request: withAcceptUnknown(request, accepts),
+        request: waitingForms(request, accepts).at(-1) ?? request,
         trace,
       })),
-      requestingAttempt()?.TASK_KEY,
+      { writer, key, callerKey },
     );
     const createdMs = Date.now();
     const dueMs = createdMs + HEAD_START_MS;

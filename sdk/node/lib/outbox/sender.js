@@ -6,7 +6,7 @@ const { Client, clientOf } = require("../client.js");
 const { isWorker, requestingAttempt, withAttempt } = require("../context.js");
 const { Rejected, isRejected } = require("../errors.js");
 const operations = require("../operations.js");
-const { aged, decodeRow } = require("./format.js");
+const { agedTasks, decodeRow } = require("./format.js");
 
 /** @import * as api from "../api.js" */
 /** @import { Request, SendOptions } from "../client.js" */
@@ -22,7 +22,7 @@ const { aged, decodeRow } = require("./format.js");
 const PARALLEL_ROWS = 32;
 const BATCH_ROWS_MAX = 250;
 const BATCH_BYTES_MAX = 512 << 10;
-/** With the timeouts of a request and its two waiting forms, it stays below a minute. */
+/** With the timeouts of a request and its other forms, it stays below a minute. */
 const READ_AGE_MS_MAX = 25_000;
 const TIMEOUT_MS = 10_000;
 const BACKOFF_MS_MIN = 5000;
@@ -38,21 +38,20 @@ const isRefusal = (error) =>
   error.status !== 401 &&
   ![...SENDER_PROBLEMS, `HTTP ${error.status}`].includes(error.code);
 
-/** @param {api.OutboxRow} row */
-const ageOf = (row) => Math.max(0, Date.now() - row.createdMs);
-
 /**
  * Nothing for a row that is sent alone: a group, a large, damaged or refused row, one with a trace,
- * or one that expires.
+ * or one whose expiry the sender must apply.
  * @param {api.OutboxRow} row @returns {api.schemas.OutboxSubmit | undefined}
  */
 function batchItem(row) {
   try {
     const [{ request, trace, idempotencyKey }, ...others] = decodeRow(row);
     if (row.refused || others.length > 0 || request.path !== "/tasks") return undefined;
-    const tasks = request.body.tasks.map((/** @type {object} */ one) => aged(one, ageOf(row)));
-    const expires = tasks.some((/** @type {object} */ one) => "expires_ms" in one);
-    return expires || Object.keys(trace).length > 0 ? undefined : { key: idempotencyKey, tasks };
+    const { outbox } = request.body;
+    const tasks = /** @type {api.schemas.NewTask[]} */ (agedTasks(request.body, row));
+    const expires = !outbox && tasks.some((one) => "expires_ms" in one);
+    if (expires || Object.keys(trace).length > 0) return undefined;
+    return { key: idempotencyKey, tasks, outbox };
   } catch {
     return undefined;
   }
@@ -192,24 +191,59 @@ class Sender {
         sinceRead = stopwatch();
         if ((await this.table.read(row.project, [row.id])).length === 0) return undefined;
       }
-      const ageMs = ageOf(row);
+      const { outbox } = request.body;
       const tasks = [];
-      for (const task of request.body.tasks.map((/** @type {object} */ one) => aged(one, ageMs))) {
-        if (!(task.expires_ms <= 0)) tasks.push(task);
+      for (const task of agedTasks(request.body, row)) {
+        if (outbox || !(task.expires_ms <= 0)) tasks.push(task);
         else console.warn(`[bessemer] A task of ${task.code} expired in the outbox row ${row.id}.`);
       }
       if (tasks.length === 0 && request.path === "/tasks") continue;
       try {
         const body = { ...request.body, tasks };
-        await this.#request({ ...request, body }, { ...limits, trace, idempotencyKey });
+        await this.#submit({ ...request, body }, { ...limits, trace, idempotencyKey });
       } catch (error) {
         // An earlier try, with another remaining delay, was applied.
-        if (isRejected(error, "RetryKeyMismatch")) continue;
+        if (!outbox && isRejected(error, "RetryKeyMismatch")) continue;
+        const isClosed = outbox && isRejected(error, "TaskGroupClosed");
+        if (isClosed && (await this.#isCancelled(requests[0], limits))) break;
         if (isRefusal(error)) return `${Object(error).message}`;
         throw error;
       }
     }
     return requests.map(({ idempotencyKey }) => idempotencyKey);
+  }
+
+  /**
+   * A direct submit has `accept_unknown` only if its function was missing, whereas a row always has
+   * it. The caller's key must match both.
+   * @param {Request<unknown> & { body: Record<string, any> }} request @param {SendOptions} options
+   */
+  async #submit(request, options) {
+    try {
+      return await this.#request(request, options);
+    } catch (error) {
+      const { body } = request;
+      if (!body.outbox?.caller_key || !isRejected(error, "RetryKeyMismatch")) throw error;
+      const tasks = body.tasks.map((/** @type {object} */ one) => ({
+        ...one,
+        accept_unknown: undefined,
+      }));
+      return this.#request({ ...request, body: { ...body, tasks } }, options);
+    }
+  }
+
+  /**
+   * A repeated creation returns the group as it is now, and needs no further permission.
+   * @param {ReturnType<typeof decodeRow>[0]} creation @param {Limits} limits
+   */
+  async #isCancelled({ request, ...options }, limits) {
+    try {
+      const { group } = Object(await this.#submit(request, { ...limits, ...options }));
+      return group.state === "cancelled";
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+      return false;
+    }
   }
 
   /**

@@ -6,7 +6,6 @@ const { ConfigurationError, Rejected } = require("../errors.js");
 const { decode, expectJson, stringify } = require("../json.js");
 const { DURATION, expect } = require("../options.js");
 const { EagerJobs, hasEnded } = require("./jobs.js");
-const { EagerSubmits } = require("./submits.js");
 const { pushOn } = require("./waiting.js");
 
 /** @import { SendOptions } from "../client.js" */
@@ -27,7 +26,6 @@ const needsCluster = (what) =>
 
 class Eager {
   #jobs;
-  #submits;
   #schedules = new Map();
   /** By idempotency key. */
   #responses = new Map();
@@ -40,7 +38,6 @@ class Eager {
   constructor(runs, { propagate = false, signals = {} } = {}) {
     expectJson("Option signals of eager", "signals", signals);
     this.#jobs = new EagerJobs(runs, propagate, signals);
-    this.#submits = new EagerSubmits(this.#jobs);
     this.calls = this.#jobs.calls;
   }
 
@@ -56,7 +53,7 @@ class Eager {
   /** @param {Json} request @param {SendOptions} options */
   async send({ method, path, query = {}, body: given }, options = {}) {
     const { idempotencyKey, signal, trace } = options;
-    if (this.#responses.has(idempotencyKey)) return this.#responses.get(idempotencyKey);
+    if (this.#responses.has(idempotencyKey)) return this.#repeat(`${idempotencyKey}`, given);
     const [, kind, name, action, rest] = path.split("/").map(decodeURIComponent);
     const attempt = this.#jobs.byId.get(`${requestingAttempt()?.TASK_ID}`);
     const caller = attempt?.running && attempt;
@@ -70,10 +67,25 @@ class Eager {
       return this.#longPoll({ kind, name, action, query }, caller, options);
     }
     const body = given && decode(stringify(given));
-    const value = this.#respond({ method, kind, name, action, query, body, trace }, caller);
+    // A task may send the outbox rows of others, so the row's writer starts its jobs.
+    const starter = body?.outbox ? this.#jobs.byId.get(body.outbox.writer) : caller;
+    const value = this.#respond({ method, kind, name, action, query, body, trace }, starter);
     if (idempotencyKey) this.#responses.set(idempotencyKey, value);
     await this.#jobs.run(caller);
     return value;
+  }
+
+  /**
+   * The early ids of a repeated submit name the first one's jobs.
+   * @param {string} key @param {Json} [body]
+   */
+  #repeat(key, body) {
+    const first = this.#responses.get(key);
+    for (const [index, { early_id }] of (body?.tasks ?? []).entries()) {
+      const job = early_id && this.#jobs.byId.get(first.ids?.[index]);
+      if (job) this.#jobs.byId.set(early_id, job);
+    }
+    return first;
   }
 
   /** @type {(request: Json, caller?: Job) => Json} */
@@ -83,13 +95,15 @@ class Eager {
     if (kind === "task-deletions") return this.#deleteAll(body);
     if (kind === "tasks" && name) return this.#task(request);
     if (kind === "tasks" && method === "GET") return { tasks: this.#list(query) };
-    if (kind === "tasks") return this.#submits.submit(body.tasks, caller);
+    if (kind === "tasks") {
+      return this.#jobs.submits.submit(body.tasks, caller, { atUs: body.outbox?.written_at_us });
+    }
     if (kind === "task-groups") return this.#group(request, caller);
-    if (kind === "schedules") return this.#schedule(name, action, body);
+    if (kind === "schedules") return this.#schedule(request);
     if (kind !== "references") {
       throw new ConfigurationError("Queues need a cluster. Use `bessemer dev`, or mock the queue.");
     }
-    const job = this.#submits.references.get(name);
+    const job = this.#jobs.submits.references.get(name);
     return { task: job && !this.#deleted.has(job) ? { ...job.task } : undefined };
   }
 
@@ -144,12 +158,14 @@ class Eager {
   }
 
   /** @param {Json} query */
-  #list({ code, key, label, state, suspended, jobs }) {
+  #list({ code, key, label, state, suspended, jobs, previous, no_children }) {
     const given = Object.entries({ code, key, label }).filter(([, value]) => value !== undefined);
     /** @param {Json} task */
     const matches = (task) => {
       const job = /** @type {Job} */ (this.#jobs.byId.get(task.id));
       if (this.#deleted.has(job) || (jobs && task !== job.task)) return false;
+      if (previous && task.id >= previous) return false;
+      if (no_children && (task.started_by || task.parent)) return false;
       if (suspended ? !task.wait : state && !state.includes(task.state)) return false;
       return given.every(([name, value]) => task[name] === value);
     };
@@ -196,15 +212,25 @@ class Eager {
     return groups.status(name ?? body.name);
   }
 
-  /** @type {(name: string | undefined, action?: string, body?: Json) => Json} */
-  #schedule(name, action, body) {
+  /** @type {(request: Json) => Json} */
+  #schedule({ method, name, action, query, body }) {
+    const all = [...this.#schedules.values()];
+    if (!name && !body) {
+      const listed = all.filter(({ task }) => !query.key || task.key === query.key);
+      return { schedules: listed.map((one) => ({ ...one })) };
+    }
     if (!name) {
-      const created = { ...body?.schedules[0], id: this.#jobs.newId(), state: "active", runs: 0 };
+      const created = { ...body.schedules[0], id: this.#jobs.newId(), state: "active", runs: 0 };
       this.#schedules.set(created.name, created);
       return { ids: [created.id] };
     }
-    const found = this.#schedules.get(name);
+    const found = this.#schedules.get(name) ?? all.find(({ id }) => id === name);
     if (!found) throw missing("Schedule", name);
+    if (method === "DELETE") this.#schedules.delete(found.name);
+    if (action === "run") {
+      if (found.state === "cancelled") throw missing("Schedule", name);
+      return { id: this.#jobs.submits.submit([{ ...found.task, schedule: found.id }]).ids[0] };
+    }
     if (action && found.state !== "cancelled") found.state = SCHEDULE_STATES[action];
     if (body) this.#schedules.set(name, { ...body, id: found.id, state: found.state, runs: 0 });
     return { ...found };

@@ -57,16 +57,20 @@ class EagerGroups {
   add(name, { tasks = [], seal }, starter) {
     const group = this.find(name);
     const { head, members, pending, status } = group;
+    if (status.ended_at_ms && this.#jobs.submits.isSuperseded(starter)) return;
     for (const fields of tasks) {
       if (members.has(fields.name)) continue;
       if (status.state !== "open") throw new Rejected(409, "TaskGroupClosed", `${name} is sealed`);
       const job = this.#jobs.create(fields, this.#jobs.describe(fields, name), starter);
       members.set(fields.name, job);
       pending.add(job);
+      if (fields.reference) this.#jobs.submits.references.set(fields.reference, job);
     }
+    // The writer of an outbox's row may have been superseded since.
+    if (this.#jobs.submits.isSuperseded(starter)) return this.cancel(name, "superseded");
     if (!seal || status.state !== "open") return;
     // A callback that nothing defines must fail this request, instead of the last member's.
-    if (head.then) this.#describeCallback(group);
+    if (head.then) this.#jobs.describe({ code: head.then.code, payload: head.then_payload });
     Object.assign(status, { state: "sealed", callback_on_success: head.callback_on_success });
     for (const job of pending) this.#jobs.start(job);
     if (!this.#jobs.runs) this.#createCallback(group);
@@ -103,22 +107,18 @@ class EagerGroups {
   }
 
   /** @param {Group} group */
-  #describeCallback({ head, trace }) {
-    const { then, then_payload: payload, then_inherited_key: inherited_key } = head;
-    const fields = { ...then, ...trace, payload, inherited_key };
-    return { fields, call: this.#jobs.describe(fields, head.name) };
-  }
-
-  /** @param {Group} group */
-  #createCallback(group) {
-    const { head, members, starter, status } = group;
+  #createCallback({ head, trace, members, starter, status }) {
     if (!head.then) return;
-    const { fields, call } = this.#describeCallback(group);
-    const event = { group: head.name, total: members.size, results_dropped: 0 };
-    const payload = JSON.stringify({ ...event, payload: fields.payload });
-    const job = this.#jobs.create({ ...fields, payload }, call, starter);
-    status.callback = { task: job.id };
-    this.#jobs.start(job);
+    const {
+      then: { task, ...short },
+      then_payload: payload,
+    } = head;
+    const [key, ...others] = new Set([...members.values()].map((job) => job.task.key));
+    const inherited_key = (others.length === 0 && key) || head.then_inherited_key;
+    const fields = { ...task, ...short, ...trace, payload, inherited_key };
+    const event = { group: head.name, total: members.size, results_dropped: 0, payload };
+    const origin = { group: head.name, payload: JSON.stringify(event) };
+    status.callback = { task: this.#jobs.submits.submit([fields], starter, origin).ids[0] };
   }
 
   /** @param {string} name @param {Revoked} [revoked] */

@@ -8,10 +8,12 @@ const { findDefinition } = require("../definitions.js");
 const { PermanentError, Rejected } = require("../errors.js");
 const { decodeArguments } = require("../json.js");
 const { readHeaders, realTrace } = require("../metadata.js");
+const { DEFINITION } = require("../runtime/modules.cjs");
 const { handleBatch, handleEvent } = require("../worker.js");
 const { EagerGroups } = require("./groups.js");
 const { EagerJournals } = require("./journals.js");
 const { EagerStreams } = require("./streams.js");
+const { EagerSubmits } = require("./submits.js");
 
 /** @import * as api from "../api.js" */
 /** @import { Definition } from "../definitions.js" */
@@ -47,7 +49,14 @@ const SUPERSEDED = "Superseded by a newer job";
 /** The fields of a job that its hooks have too. */
 const HOOK_FIELDS = ["payload", "key", "is_key_inherited", "label", "traceparent", "tracestate"];
 /** The fields of a request that are no option of the user. */
-const NO_OPTIONS = ["name", "inherited_key", "is_key_inherited", "early_id", "checked_arguments"];
+const NO_OPTIONS = [
+  "name",
+  "inherited_key",
+  "is_key_inherited",
+  "early_id",
+  "checked_arguments",
+  "schedule",
+];
 
 /** @param {Job} job */
 const hasEnded = (job) => job.task.ended_at_ms !== undefined;
@@ -63,6 +72,7 @@ class EagerJobs {
   ready = [];
   streams = new EagerStreams();
   groups = new EagerGroups(this);
+  submits = new EagerSubmits(this);
   journals;
   #propagate;
   /** Errors that `run` has thrown, which may then fail another job. @type {WeakSet<object>} */
@@ -123,8 +133,6 @@ class EagerJobs {
       group: call.group,
       started_by: starter?.task.id,
     };
-    // A task may send the outbox rows of others, so such a row does not join its family.
-    const inFamily = given.early_id ? undefined : starter?.family;
     /** @type {Job} */
     const job = {
       id: call.id,
@@ -135,7 +143,7 @@ class EagerJobs {
       attempts: 0,
       throttled: 0,
       isChecked: Boolean(checked_arguments),
-      family: given.supersede === undefined ? inFamily : new Set(),
+      family: given.supersede === undefined ? starter?.family : new Set(),
       before: [],
       successors: [],
     };
@@ -209,6 +217,9 @@ class EagerJobs {
       ...Object.fromEntries(copied.map((name) => [name, job.task[name]])),
       code: `${definition.name}.${kind}`,
     };
+    const { pool } = job.call.options;
+    const own = Reflect.get(definition.hooks[kind], DEFINITION).settings.pool;
+    if (pool && own === definition.settings.pool) Object.assign(fields, { pool });
     const hook = this.create({ ...fields, parent: id }, this.describe(fields));
     const type = error?.type ?? "";
     hook.ended = JSON.stringify({ task: id, function: code, state, message, type, superseded });

@@ -1,7 +1,7 @@
 // Decides whether a submit in a test mode creates a job, by `unique`, `once` and `supersede`.
 
 const { findDefinition } = require("../definitions.js");
-const { hasEnded } = require("./jobs.js");
+const { writtenAtUs } = require("../outbox/format.js");
 
 /** @import * as api from "../api.js" */
 /** @import { EagerJobs, Job, Json } from "./jobs.js" */
@@ -17,6 +17,10 @@ class EagerSubmits {
   #once = new Map();
   /** The job with the highest `supersede`. @type {Map<string, Job>} */
   #newest = new Map();
+  /** The newest submit with `replace`. @type {Map<string, { atUs: number, fields: Json }>} */
+  #latest = new Map();
+  /** The families of the jobs that were superseded. @type {WeakSet<Set<Job>>} */
+  #superseded = new WeakSet();
   /** @type {Map<string, Job>} */
   references = new Map();
 
@@ -25,10 +29,16 @@ class EagerSubmits {
     this.#jobs = jobs;
   }
 
-  /** @param {Json[]} tasks @param {Job} [starter] */
-  submit(tasks, starter) {
-    const calls = tasks.map((fields) => this.#jobs.describe(fields));
-    const jobs = tasks.map((fields, index) => {
+  /**
+   * @param {Json[]} given @param {Job} [starter]
+   * @param {{ atUs?: number, group?: string, payload?: string }} origin The time of an outbox's row,
+   *   or a callback's group with the payload that it supplies.
+   */
+  submit(given, starter, { atUs, group, payload } = {}) {
+    const tasks = given.map((fields) => this.#newer(fields, atUs));
+    const calls = tasks.map((fields) => this.#jobs.describe(fields, group));
+    const jobs = tasks.map((described, index) => {
+      const fields = payload ? { ...described, payload } : described;
       const job = this.#find(fields) ?? this.#admit(fields, calls[index], starter);
       if (fields.once) this.#once.set(keyOf(fields.code, fields.once), job);
       if (fields.early_id) this.#jobs.byId.set(fields.early_id, job);
@@ -42,6 +52,21 @@ class EagerSubmits {
       ids: jobs.map(({ id }) => id),
       existed: jobs.map(({ id }, index) => id !== calls[index].id),
     };
+  }
+
+  /** Whether a newer job has replaced this one, or one that started it. @param {Job} [job] */
+  isSuperseded(job) {
+    return Boolean(job?.family && this.#superseded.has(job.family));
+  }
+
+  /** A late row of an outbox repeats the newest submit with `replace`. @param {Json} fields */
+  #newer(fields, atUs = writtenAtUs()) {
+    if (!fields.replace) return fields;
+    const key = keyOf(fields.code, fields.unique);
+    const latest = this.#latest.get(key);
+    if (latest && latest.atUs > atUs) return { ...latest.fields, early_id: fields.early_id };
+    this.#latest.set(key, { atUs, fields });
+    return fields;
   }
 
   /** The job that has a higher `supersede` than the submit. @param {Json} fields */
@@ -59,17 +84,19 @@ class EagerSubmits {
 
   /** @param {Json} fields @param {api.Submitted} call @param {Job} [starter] */
   #admit(fields, call, starter) {
-    if (this.#winner(fields)) {
+    if (this.#winner(fields) || (this.isSuperseded(starter) && fields.supersede === undefined)) {
       const late = this.#jobs.create(fields, call, starter);
       this.#jobs.cancel(late, "superseded");
       return late;
     }
     const key = keyOf(fields.code, fields.unique);
-    const unfinished = (this.#unique.get(key) ?? []).filter((job) => !hasEnded(job));
+    const unfinished = (this.#unique.get(key) ?? []).filter(({ task }) => !task.ended_at_ms);
     const holder = unfinished.at(-1);
     if (fields.supersede !== undefined) {
+      const family = this.#newest.get(key)?.family;
+      if (family) this.#superseded.add(family);
       // The newest is first, so that the end of its predecessor does not start it.
-      for (const job of [...unfinished.toReversed(), ...(this.#newest.get(key)?.family ?? [])]) {
+      for (const job of [...unfinished.toReversed(), ...(family ?? [])]) {
         this.#jobs.cancel(job, "superseded");
       }
     } else if (holder && !holder.running?.signal.aborted) {

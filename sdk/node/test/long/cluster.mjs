@@ -68,7 +68,11 @@ test("one call erases a customer, without hooks", async () => {
   await suspended(ingest.options({ key: "acme" }).submit(1, AT));
   const [waiting, ...others] = await listed({ key: "acme", state: "suspended" });
   assert.deepEqual([waiting.code, others], ["ingest", []]);
-  assert.deepEqual(await deleteTasks({ key: "acme" }, { cancel: true }), { deleted: 2, kept: [] });
+  assert.deepEqual(await deleteTasks({ key: "acme" }, { cancel: true }), {
+    deleted: 2,
+    kept: [],
+    schedules: 0,
+  });
   assert.deepEqual(await listed({ key: "acme" }), []);
 });
 

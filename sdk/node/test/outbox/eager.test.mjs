@@ -77,22 +77,17 @@ eagerly("a group runs with its callback", async () => {
   assert.deepEqual(await handle.result(), [1, 7]);
 });
 
-eagerly("unsafe options are refused by name, also if a hook sets them", async () => {
-  const refuses = (job, name) => assert.rejects(submit(job), new RegExp(`the option ${name}\\.`));
+eagerly("options without a meaning in a row are refused, also if a hook sets them", async () => {
   const client = new Client();
-  const options = { client, member: "m" };
-  for (const [name, value] of Object.entries(options)) {
-    await refuses(echo.options({ [name]: value }).prepare(1), name);
-  }
-  for (const [name, value] of Object.entries({ unique: "u", once: "o" })) {
-    await refuses(group([echo.options({ [name]: value }).prepare(1)]), name);
-  }
-  await refuses(group([], { client }), "client");
+  await assert.rejects(submit(echo.options({ client }).prepare(1)), /the option client\./);
+  await assert.rejects(submit(group([], { client })), /the option client\./);
+  await assert.rejects(submit(echo.options({ member: "m" }).prepare(1)), /only in a group/);
   const hook = hooks.aroundSubmit((info, next) => {
-    info.options.replace = true;
+    info.options.unique = "u";
     return next();
   });
-  await refuses(echo.prepare(1), "replace").finally(() => hooks.remove(hook));
+  const submitting = submit(group([echo.prepare(1)])).finally(() => hooks.remove(hook));
+  await assert.rejects(submitting, /cannot have unique/);
   assert.deepEqual(await outbox.list(), []);
 });
 
