@@ -146,6 +146,7 @@ class Defaults(WorkTest):
         def edit() -> None:
             self.button("Edit and retry").click()
             self.field("Payload").fill("edited")
+            self.field("Label").fill("another job")
             self.confirm("Run task")
 
         edit()
@@ -161,6 +162,68 @@ class Defaults(WorkTest):
         self.field("Pool").fill("default")
         self.confirm("Retry 1 task")
         self.assertEqual(self.ended(self.opened("tasks", other_than=task))["state"], "complete")
+
+    def test_an_edit_keeps_the_job_and_does_not_revive_a_superseded_one(self) -> None:
+        self.put_code("draft", "true", pool="nowhere")
+        (old,) = self.submit("draft", payload="1", unique="doc", supersede=1, reference="doc")
+        (new,) = self.submit("draft", payload="2", unique="doc", supersede=2, reference="doc")
+        self.api("POST", f"tasks/{new}/cancel")
+        page = self.open(f"tasks/{old}")
+        self.button("Edit and retry").click()
+        self.field("Payload").fill("outdated")
+        self.confirm("Run task")
+        self.assertEqual(self.opened("tasks", other_than=old), new)
+        expect(page.get_by_text(f"the newer task {new} stands for it")).to_be_visible()
+
+        expect(page.get_by_role("heading", level=1)).to_contain_text("2")
+        self.button("Edit and retry").click()
+        self.field("Payload").fill("edited")
+        self.field("Label").fill("another job")
+        self.confirm("Run task")
+        self.expect_error("A newer job can supersede this one")
+        self.field("Label").fill("")
+        self.confirm("Run task")
+        edited = f"tasks/{self.opened('tasks', other_than=new)}"
+        self.assertEqual(self.values(edited, "payload", "supersede"), ["edited", 2])
+
+    def test_saving_keeps_the_options_of_a_worker_and_a_subscriber(self) -> None:
+        self.put_code("kept", "true", pool="nowhere")
+        task = {"code": "kept", "label": "blue"}
+        self.api("PUT", "queues/pulled", {"worker": {"code": "kept", "task": task}})
+        subscribers = [{"name": "one", "url": "ironworker:///kept", "task": task}]
+        self.api("PUT", "queues/pushed", {"type": "unicast", "push": {"subscribers": subscribers}})
+        page = self.open("queues/pulled/settings")
+        self.button("Edit settings").click()
+        self.field("Batch size").fill("5")
+        self.confirm("Save")
+        self.expect_no_dialog()
+        page.goto(self.url("queues/pushed/subscribers"))
+        self.button("Edit one").click()
+        self.confirm("Save")
+        self.expect_no_dialog()
+        (subscriber,) = self.api("GET", "queues/pushed/subscribers")["subscribers"]
+        for saved in self.api("GET", "queues/pulled")["worker"], subscriber:
+            self.assertEqual(saved["task"]["label"], "blue")
+
+    def test_a_schedule_has_every_option_that_applies(self) -> None:
+        self.put_code("sync", "true")
+        task = {"code": "sync", "unique": "acme", "replace": True, "reference": "r", "cost": 3}
+        schedules = [{"task": task, "cron": "0 0 29 2 *"}]
+        (schedule,) = self.api("POST", "schedules", {"schedules": schedules})["ids"]
+        self.open(f"schedules/{schedule}")
+        self.button("Edit").click()
+        self.dialog().get_by_text("Label, limits and missed runs").click()
+        expect(self.field("Unique")).to_have_value("acme")
+        expect(self.field("Once")).to_have_count(0)
+        self.field("Replace").uncheck()
+        self.field("Cost").fill("tokens=5")
+        self.confirm("Save")
+        self.expect_no_dialog()
+        saved = self.api("GET", f"schedules/{schedule}")["task"]
+        names = "unique", "replace", "reference", "cost", "limit_costs"
+        self.assertEqual(
+            [saved.get(name) for name in names], ["acme", None, "r", None, {"tokens": 5}]
+        )
 
     def test_a_queue_worker_follows_later_defaults(self) -> None:
         self.put_code("worker", "true")

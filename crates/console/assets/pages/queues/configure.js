@@ -379,8 +379,11 @@ export function EditQueue({ project, queue, onClose }) {
     const current = { ...OMITTED, ...queue, push: push && { keep_failed: false, ...push } };
     const patch = changes(settings(values, Boolean(push)), current);
     if (Object.keys(patch).length === 0) return;
-    if (worker && patch.worker)
-      patch.worker = await withoutBuiltInDefaults(project, worker, patch.worker);
+    if (worker && patch.worker) {
+      // The request replaces the whole worker, including the options that the form does not show.
+      const edited = { ...patch.worker, task: worker.task };
+      patch.worker = await withoutBuiltInDefaults(project, worker, edited);
+    }
     await api.put(queuePath(project, queue.name), patch, { key });
     toast("Saved the settings.");
   }

@@ -16,6 +16,7 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {number} acked_per_minute
  *
  * @typedef {object} Subscriber
+ * @property {object} [task] The options of the tasks that it creates.
  * @property {string} name
  * @property {string} url
  * @property {Record<string, string>} [headers]
@@ -51,7 +52,8 @@ import { Badge, formatCount, formatRate, h, href, path, Text } from "../../kit.j
  * @property {boolean} [paused]
  * @property {number} [paused_until_ms]
  * @property {{queue: string, max_reservations: number}} [dead_letter]
- * @property {{code: string, pool: string, timeout_ms?: number, batch?: number}} [worker]
+ * @property {{code: string, pool: string, timeout_ms?: number, batch?: number,
+ *   task?: object}} [worker]
  * @property {Push} [push]
  * @property {{id: string, type: string, direction: string, trigger: number, queue: string}[]} [alerts]
  * @property {number} size

@@ -14,6 +14,7 @@ import {
   useSession,
 } from "../../kit.js";
 import { INHERITED } from "../tasks/common.js";
+import { optionItems } from "../tasks/options.js";
 import { EditQueue } from "./configure.js";
 import { DeleteMessages } from "./delete.js";
 import { NameLink } from "./model.js";
@@ -61,6 +62,7 @@ function PullSettings({ project, queue }) {
       ["Worker", worker ? h(NameLink, { project, name: worker.code, page: "code" }) : none()],
       worker && ["Pool", worker.pool || INHERITED],
       worker?.timeout_ms && ["Task timeout", formatDuration(worker.timeout_ms)],
+      ...optionItems(worker?.task ?? {}),
       worker?.batch && ["Batch size", worker.batch],
       rules.length > 0 && ["Size alerts", rules],
     ],

@@ -85,6 +85,8 @@ function EditSubscriber({ url, existing, onClose }) {
       signing_secret: values.signing_secret || undefined,
       delivered_on_202: Boolean(values.delivered_on_202),
       webhook_id: values.unique_webhook_id ? "unique" : undefined,
+      // The request replaces the whole subscriber. Only a function's tasks have options.
+      task: /^\s*ironworker:/i.test(values.url) ? existing?.task : undefined,
     };
     await api.post(url, { subscribers: [subscriber] }, { key });
     toast(`${existing ? "Saved" : "Added"} subscriber ${name}.`);
@@ -108,7 +110,9 @@ function EditSubscriber({ url, existing, onClose }) {
       required: true,
       mono: true,
       defaultValue: existing?.url,
-      hint: URL_HINT,
+      hint: existing?.task
+        ? `${URL_HINT} Its tasks keep their options as long as it names a function.`
+        : URL_HINT,
     }),
     h(Field, {
       name: "headers",

@@ -17,8 +17,9 @@ import {
 } from "../../kit.js";
 import { pause } from "../../lib/http.js";
 import { useCodeNames } from "../../lib/listing.js";
-import { OptionFields, PayloadFields, taskChanges } from "../tasks/fields.js";
+import { PayloadFields, taskChanges } from "../tasks/fields.js";
 import { isSameLine } from "../tasks/line-ends.js";
+import { OptionFields } from "../tasks/options.js";
 import { CATCH_UP, nameOf, OVERLAP, RunTable } from "./common.js";
 import { newTiming, previewRequest, timingChanges, timingOf } from "./timing.js";
 
@@ -87,16 +88,13 @@ async function create(project, values, key) {
  */
 async function update(project, schedule, before, values, key) {
   const patch = timingChanges(before, /** @type {Timing} */ (values));
-  const { priority, pool, ...task } = await taskChanges(schedule.task, values);
-  if (priority === "") patch.clear.push("priority");
-  if (pool === "") patch.clear.push("pool");
-  if ("timeout_ms" in task && !task.timeout_ms) patch.clear.push("timeout_ms");
-  if ("expires_ms" in task && !task.expires_ms) patch.clear.push("expires_ms");
+  const task = await taskChanges(schedule.task, values);
+  for (const [name, value] of Object.entries(task)) if (value === undefined) patch.clear.push(name);
   const code = isSameLine(schedule.task.code, values.code) ? undefined : values.code;
   const body = {
     ...patch,
     name: values.name === (schedule.name ?? "") ? undefined : values.name,
-    task: { ...task, code, priority: priority || undefined, pool: pool || undefined },
+    task: { ...task, code },
     overlap: values.overlap === schedule.overlap ? undefined : values.overlap,
     catch_up: values.catch_up === schedule.catch_up ? undefined : values.catch_up,
   };
@@ -196,7 +194,7 @@ export function ScheduleDialog({ project, schedule, onClose }) {
       h(
         "div",
         { className: "stack" },
-        h(OptionFields, { task }),
+        h(OptionFields, { task, way: kind === "once" ? "OneTimeSchedule" : "Schedule" }),
         h(
           "div",
           { className: "field-row schedules-timing" },

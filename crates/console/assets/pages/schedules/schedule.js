@@ -20,6 +20,7 @@ import {
   useGet,
 } from "../../kit.js";
 import { CodeLink, INHERITED, TaskLink } from "../tasks/common.js";
+import { optionItems } from "../tasks/options.js";
 import { RecentTasks } from "../tasks/recent.js";
 import { Actions } from "./actions.js";
 import {
@@ -129,13 +130,12 @@ function Definition({ project, schedule }) {
         end_at_ms && ["Ends", h(Time, { ms: end_at_ms, absolute: true })],
         ["If runs overlap", OVERLAP[schedule.overlap]],
         ["Missed runs", CATCH_UP[schedule.catch_up]],
-        schedule.name && ["Label", task.label],
-        ["Key", task.key],
-        ["Pool", task.pool || INHERITED],
-        ["Priority", task.priority],
-        ["Timeout", task.timeout_ms ? formatDuration(task.timeout_ms) : INHERITED],
-        task.delay_ms && ["Delay", formatDuration(task.delay_ms)],
-        task.expires_ms && ["Expires after", formatDuration(task.expires_ms)],
+        ...optionItems(task, {
+          // Without a name, the label is the page's title.
+          label: ["Label", schedule.name && task.label],
+          pool: ["Pool", task.pool || INHERITED],
+          timeout_ms: ["Timeout", task.timeout_ms ? formatDuration(task.timeout_ms) : INHERITED],
+        }),
         ["Created", h(Time, { ms: schedule.created_at_ms, absolute: true })],
         ["Id", h(Text, { value: id, mono: true })],
       ],

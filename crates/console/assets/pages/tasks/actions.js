@@ -16,8 +16,9 @@ import {
   useSession,
 } from "../../kit.js";
 import { managesAndStarts } from "./common.js";
-import { OptionFields, PayloadFields, payloadChange, taskChanges } from "./fields.js";
+import { PayloadFields, payloadChange, taskChanges } from "./fields.js";
 import { taskTitle } from "./names.js";
+import { OptionFields, optionsOf } from "./options.js";
 
 /**
  * @typedef {import("./common.js").TaskSettings} TaskSettings
@@ -26,14 +27,15 @@ import { taskTitle } from "./names.js";
 
 /** What a retry can change. Any other change needs a new job, which has no saved steps. */
 const RETRY_CHANGES = ["payload", "payload_base64", "pool", "delay_ms"];
+const ANCESTORS_MAX = 100;
 
 /** Submits a task and opens its page. @param {string} project @param {TaskSettings & {code: string}} task @param {string} key */
 async function submit(project, task, key) {
-  const tasks = [{ ...task, priority: task.priority || undefined }];
+  const tasks = [task];
   const { ids, existed } = await api.post(path`/v1/projects/${project}/tasks`, { tasks }, { key });
   if (existed?.[0]) {
     throw new Error(
-      `Task ${ids[0]} has the same unique value and had not ended, so nothing was submitted.`,
+      `Task ${ids[0]} has the same unique value or once value, so nothing was submitted.`,
     );
   }
   navigate(href(project, "tasks", ids));
@@ -42,10 +44,26 @@ async function submit(project, task, key) {
 /** Retries a task and opens the new one's page. @param {string} project @param {string} id @param {string} key @param {{keep_due?: boolean, fresh?: boolean} & TaskSettings} options */
 async function retry(project, id, key, options) {
   const created = await api.post(path`/v1/projects/${project}/tasks/${id}/retry`, options, { key });
-  if (created.existed)
-    toast("No task was created: this one has the same unique value or steps", "warn");
-  else if (created.id === id) toast("The task has the new payload");
+  if (created.existed) {
+    toast(`Nothing was changed, because the newer task ${created.id} stands for it`, "warn");
+  } else if (created.id === id) toast("The task has the new payload");
   navigate(href(project, "tasks", [created.id]));
+}
+
+/**
+ * Whether a newer job can supersede this task, itself or through a task that started it.
+ * @param {string} project @param {Props["task"]} task
+ */
+async function maySupersede(project, task) {
+  let at = task;
+  for (let depth = 0; at && depth < ANCESTORS_MAX; depth += 1) {
+    if (at.superseded || at.supersede !== undefined) return true;
+    if (!at.started_by) break;
+    at = await api.get(path`/v1/projects/${project}/tasks/${at.started_by}`).catch((error) => {
+      if (error.status !== 403 && error.status !== 404) throw error;
+    });
+  }
+  return false;
 }
 
 /** @param {{project: string, code: string, onClose: () => void}} props */
@@ -110,8 +128,11 @@ export function EditDialog({ project, task, hasSteps, onClose }) {
   /** @param {Record<string, any>} values @param {string} key */
   async function onSubmit(values, key) {
     const changes = await taskChanges(task, values);
-    const allowed = mayKeepSteps ? RETRY_CHANGES : ["delay_ms"];
-    if (mayRetry && Object.keys(changes).every((name) => allowed.includes(name))) {
+    const isRetry = Object.entries(changes).every(
+      // A retry cannot return to the function's pool.
+      ([name, value]) => RETRY_CHANGES.includes(name) && value !== undefined,
+    );
+    if (mayRetry && isRetry) {
       const fresh = (mayKeepSteps && !values.keep_steps) || undefined;
       return retry(project, task.id, key, { ...changes, fresh });
     }
@@ -120,30 +141,38 @@ export function EditDialog({ project, task, hasSteps, onClose }) {
         "With the saved steps, only the payload, the pool and the delay can change. Undo the other changes, or do not keep the steps.",
       );
     }
-    const { code, payload, payload_base64, priority, timeout_ms, label, unique } = task;
+    // Only a retry lets the cluster decide whether a newer job has replaced this one.
+    if (await maySupersede(project, task)) {
+      throw new Error(
+        mayRetry
+          ? "A newer job can supersede this one, so only the payload, the pool and the delay can change. Undo the other changes."
+          : "A newer job can supersede this one, so editing it needs the permission manage.",
+      );
+    }
+    const { code, payload, payload_base64 } = task;
+    const options = optionsOf(task);
     // Naming a pool takes a permission that using the code package's default does not.
     const defaults = await api.get(path`/v1/projects/${project}/codes/${code}`);
-    const pool = task.pool === defaults.pool ? undefined : task.pool;
-    const keyField = task.is_key_inherited && !("key" in changes) ? "inherited_key" : "key";
-    const settings = { code, priority, timeout_ms, pool, label, [keyField]: task.key, unique };
+    if (task.pool === defaults.pool) options.pool = undefined;
+    if (task.is_key_inherited && !("key" in changes)) {
+      Object.assign(options, { key: undefined, inherited_key: task.key });
+    }
     const replaced = "payload" in changes || "payload_base64" in changes;
     const kept = replaced ? {} : { payload, payload_base64 };
-    const { reference, cost, limit_costs } = task;
-    return submit(project, { ...settings, reference, cost, limit_costs, ...kept, ...changes }, key);
+    return submit(project, { code, ...options, ...kept, ...changes }, key);
   }
   return h(
     FormDialog,
     {
       title: `Edit and retry ${taskTitle(task)}`,
-      description: `With any change but ${mayKeepSteps ? "the payload, the pool or " : ""}the delay, the new task is not linked to this one, and gets no webhook headers.`,
+      description: `${mayRetry ? "With any change but the payload, the pool or the delay, the" : "The"} new task is a separate job, without this one's group and webhook headers.`,
       submit: "Run task",
       wide: true,
       onClose,
       onSubmit,
     },
-    task.group &&
-      !mayKeepSteps &&
-      h(Notice, { tone: "warn" }, "An edited task does not belong to the group."),
+    task.superseded &&
+      h(Notice, { tone: "warn" }, "A newer job has superseded this one, and stands for it."),
     hasSteps && !mayRetry && h(Notice, { tone: "warn" }, "An edited task runs all steps again."),
     h(PayloadFields, { task, rows: 8 }),
     mayKeepSteps &&

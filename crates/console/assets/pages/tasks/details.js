@@ -31,6 +31,7 @@ import {
   TaskLink,
   VersionLink,
 } from "./common.js";
+import { optionItems } from "./options.js";
 
 /**
  * @typedef {{project: string, task: import("./common.js").Task}} Props
@@ -55,9 +56,7 @@ export function Properties({ project, task }) {
   const call = (id) => id && h(CallLink, { project, id });
   /** @param {number} [ms] */
   const time = (ms) => ms && h(Time, { ms, absolute: true });
-  const { schedule, handed_to: next, traceparent, tracestate } = task;
-  const named = Object.entries(task.limit_costs ?? {}).map(([limit, cost]) => `${limit}=${cost}`);
-  const costs = task.cost ? [task.cost, ...named] : named;
+  const { schedule, handed_to: next, key, reference, traceparent, tracestate } = task;
   const traceId = traceparent?.split("-")[1];
   return h(KeyValues, {
     items: [
@@ -66,18 +65,19 @@ export function Properties({ project, task }) {
         "Revision",
         h("a", { href: href(project, "code", [task.code, "revisions"]) }, task.revision),
       ],
-      task.reference && [
-        "Reference",
-        h(Copyable, { text: task.reference, label: "Copy reference" }),
-      ],
-      ["Label", task.label],
-      task.key && [
-        task.is_key_inherited ? "Inherited key" : "Key",
-        h(KeyLink, { project, code: task.code, value: task.key }),
-      ],
-      ["Unique", task.unique],
-      task.supersede !== undefined && ["Supersede number", String(task.supersede)],
-      ["Cost", costs.join(", ")],
+      ...optionItems(task, {
+        reference: [
+          "Reference",
+          reference && h(Copyable, { text: reference, label: "Copy reference" }),
+        ],
+        key: [
+          task.is_key_inherited ? "Inherited key" : "Key",
+          key && h(KeyLink, { project, code: task.code, value: key }),
+        ],
+        // These follow at the end.
+        traceparent: [],
+        tracestate: [],
+      }),
       task.group && [
         task.group_index === undefined ? "Callback of" : "Group",
         h(GroupLink, { project, name: task.group }),
@@ -89,10 +89,7 @@ export function Properties({ project, task }) {
       task.batch && ["Messages", `${task.batch.messages}, ${task.batch.failed} failed`],
       task.batch_size && ["Batch", plural(task.batch_size, "task")],
       task.batch_first_task !== task.id && ["First in batch", link(task.batch_first_task)],
-      ["Pool", task.pool],
       ["Runner", task.attempts?.at(-1)?.runner],
-      ["Priority", task.priority],
-      ["Timeout", formatDuration(task.timeout_ms)],
       task.memory_mib && ["Memory", formatMib(task.memory_mib)],
       task.cpus && ["CPU cores", task.cpus],
       schedule && ["Schedule", h("a", { href: href(project, "schedules", [schedule]) }, schedule)],
