@@ -121,7 +121,7 @@ class EveryOption(WithOutbox):
         self.python("manage.py", "migrate", "--run-syncdb")
         with open(self.work / "orders/settings.py", "a") as settings:
             settings.write("BESSEMER_OUTBOX_SWEEP = False\n")
-        command = binary(), "worker", "--processes=1", "parents"
+        command = binary(), "worker", "--app=shop", "--processes=1", "parents"
         token = json.loads(self.output("token", "create", "--worker", "--json"))["token"]
         env = self.environment | {"BESSEMER_TOKEN": token}
         start(self, self.work / "log", " is ready: ", command, env, cwd=self.work)

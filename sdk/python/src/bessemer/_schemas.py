@@ -16,7 +16,7 @@ class SubmitTasksResponse(TypedDict):
 
 
 class NewTask(TypedDict):
-    code: str
+    code: NotRequired[str | None]
     payload: NotRequired[str | None]
     payload_base64: NotRequired[str | None]
     priority: NotRequired[Literal["low", "medium", "high"] | None]
@@ -347,7 +347,7 @@ class TaskDestination(TypedDict):
 
 
 class NewTaskGroupMember(TypedDict):
-    code: str
+    code: NotRequired[str | None]
     payload: NotRequired[str | None]
     payload_base64: NotRequired[str | None]
     priority: NotRequired[Literal["low", "medium", "high"] | None]

@@ -546,15 +546,13 @@ class Call(Generic[V]):
 
     async def _invoke_code(self, io: Io, wait: Wait) -> bytes:
         code, payload = self._code, self._payload.encode()
+        task = {name: value for name, value in self._task().items() if name != "payload"}
         request = operations.invoke_code(
             code, payload, wait_ms=wait.poll_ms(), idempotency_key=self._key
         )
         # Nodes of earlier releases know only the options that have their own parameters.
-        if self._fields.keys() <= request.query.keys():
-            request.query.update(self._fields)
-        else:
-            task = self._task().items()
-            request.query["task"] = {name: value for name, value in task if name != "payload"}
+        is_plain = self._fields.keys() <= request.query.keys()
+        request.query.update(self._fields if is_plain else {"task": task})
         response = await wait.client._send(io, request, wait.request_deadline())
         report_ids([self], [response.headers.get("bessemer-task-id", "")])
         while response.status == 202:
