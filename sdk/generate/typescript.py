@@ -64,6 +64,11 @@ def function(operation: Operation) -> str:
 
 def emit(api: Api) -> dict[str, str]:
     schemas = dict(api.schemas)
+    # The API lets some requests name the function elsewhere, but the SDK's tasks always have it.
+    for name in "NewTask", "NewTaskGroupMember":
+        properties = schemas[name]["properties"] | {"code": {"type": "string"}}
+        required = [*schemas[name].get("required", ()), "code"]
+        schemas[name] = {"properties": properties, "required": required}
     for one in api.operations:
         if one.body:
             schemas[f"{one.name}Request"] = one.body
