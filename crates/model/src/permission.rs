@@ -12,7 +12,7 @@ use crate::work::application::check_identifier;
 /// The pool of a task that names none.
 pub const DEFAULT_POOL: &str = "default";
 
-/// No action includes another.
+/// No action includes another, except that `Manage` includes `ManageFunctions`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ScopedAction {
     Post,
@@ -31,12 +31,28 @@ pub enum ScopedAction {
     Erase,
     /// Changing the settings of single keys, under a shared limit or a code package of that name.
     Limit,
+    /// The part of `Manage` that concerns a function's tasks, groups and schedules, and no queue.
+    /// Needs cluster version 7.
+    ManageFunctions,
 }
 
 impl ScopedAction {
-    pub const ALL: [ScopedAction; 11] = {
+    pub const ALL: [ScopedAction; 12] = {
         use ScopedAction::*;
-        [Post, Consume, Invoke, Read, Deploy, Manage, Work, Reference, Signal, Erase, Limit]
+        [
+            Post,
+            Consume,
+            Invoke,
+            Read,
+            Deploy,
+            Manage,
+            Work,
+            Reference,
+            Signal,
+            Erase,
+            Limit,
+            ManageFunctions,
+        ]
     };
 
     pub fn name(self) -> &'static str {
@@ -52,7 +68,13 @@ impl ScopedAction {
             ScopedAction::Signal => "signal",
             ScopedAction::Erase => "erase",
             ScopedAction::Limit => "limit",
+            ScopedAction::ManageFunctions => "manage-functions",
         }
+    }
+
+    /// Whether a permission with this action allows `other` on the same names.
+    pub fn includes(self, other: ScopedAction) -> bool {
+        self == other || (self, other) == (ScopedAction::Manage, ScopedAction::ManageFunctions)
     }
 
     pub fn needs_version_5(self) -> bool {
@@ -91,6 +113,11 @@ pub fn needs_version_5(allow: &[Permission]) -> bool {
     allow.iter().any(|one| one.action.needs_version_5())
 }
 
+/// Whether one of them is unknown below cluster version 7.
+pub fn needs_version_7(allow: &[Permission]) -> bool {
+    allow.iter().any(|one| one.action == ScopedAction::ManageFunctions)
+}
+
 impl Permission {
     /// The permission for this one name, whatever characters it has.
     pub fn exactly(action: ScopedAction, name: &str) -> Permission {
@@ -109,17 +136,20 @@ impl Permission {
     }
 
     pub fn allows(&self, action: ScopedAction, name: &str) -> bool {
-        self.action == action
+        self.action.includes(action)
             && !self.is_application
             && matches(&self.pattern, name.chars().map(Symbol::Literal))
     }
 
     /// Whether it allows everything that `other` allows.
     pub fn covers(&self, other: &Permission) -> bool {
-        if self.is_application || other.is_application {
-            return self == other || *self == Permission::all(other.action);
-        }
-        self.action == other.action && matches(&self.pattern, Symbols(other.pattern.chars()))
+        self.action.includes(other.action)
+            && match (self.is_application, other.is_application) {
+                (false, false) => matches(&self.pattern, Symbols(other.pattern.chars())),
+                (false, true) => *self.pattern == *"*",
+                (true, true) => self.pattern == other.pattern,
+                (true, false) => false,
+            }
     }
 }
 
@@ -290,6 +320,15 @@ mod tests {
         assert!(!post("s*").covers(&shop) && !shop.covers(&post("shop")));
         assert!(!shop.allows(ScopedAction::Post, "shop") && !post("a@b").is_application);
         assert!("post@s*".parse::<Permission>().is_err());
+    }
+
+    #[test]
+    fn manage_includes_manage_functions_but_not_the_reverse() {
+        use ScopedAction::{Manage, ManageFunctions};
+        let (all, functions) = (Permission::all(Manage), Permission::all(ManageFunctions));
+        assert_eq!("manage-functions:*".parse(), Ok(functions.clone()));
+        assert!(all.allows(ManageFunctions, "a") && all.covers(&functions));
+        assert!(!functions.allows(Manage, "a") && !functions.covers(&all));
     }
 
     #[test]

@@ -88,7 +88,11 @@ impl Caller {
             (Action::Consume, Some(project)) => (ScopedAction::Consume, project),
             (Action::Invoke, Some(project)) => (ScopedAction::Invoke, project),
             (Action::Deploy, Some(project)) => (ScopedAction::Deploy, project),
-            (Action::Manage, Some(project)) => (ScopedAction::Manage, project),
+            (Action::Manage, Some(project)) => match resource {
+                Resource::Queue(..) => (ScopedAction::Manage, project),
+                // The use cases of routes, notifications and workers also require `manage:*`.
+                _ => (ScopedAction::ManageFunctions, project),
+            },
             (Action::Reference, Some(project)) => (ScopedAction::Reference, project),
             (Action::Signal, Some(project)) => (ScopedAction::Signal, project),
             (Action::Erase, Some(project)) => (ScopedAction::Erase, project),
@@ -172,7 +176,7 @@ impl Caller {
         };
         let allows = |one: &Permission| match name {
             Some(name) => one.allows(action, name),
-            None => one.action == action,
+            None => one.action.includes(action),
         };
         if permissions.iter().any(allows) {
             return Ok(());
@@ -353,6 +357,7 @@ pub fn role_for(action: ScopedAction) -> Role {
         ScopedAction::Read => Role::Reader,
         ScopedAction::Manage | ScopedAction::Work | ScopedAction::Erase => Role::Owner,
         ScopedAction::Post
+        | ScopedAction::ManageFunctions
         | ScopedAction::Consume
         | ScopedAction::Invoke
         | ScopedAction::Reference

@@ -106,6 +106,7 @@ fn queue_permission(text: &str) -> Result<Permission, String> {
             | ScopedAction::Deploy
             | ScopedAction::Signal
             | ScopedAction::Erase
+            | ScopedAction::ManageFunctions
             | ScopedAction::Limit
     ) {
         return Err("an access key works only on queues: use post, consume, read or manage".into());

@@ -34,8 +34,9 @@ pub enum TokenCommand {
         #[arg(long, value_parser = word::<Role>(), conflicts_with_all = ["allow", "operator"])]
         role: Option<Role>,
         /// Give the token this permission instead of a role. Repeatable. ACTION is post, consume,
-        /// invoke, read, deploy, manage, signal, work, reference, erase or limit; PATTERN matches
-        /// the names of queues, functions, references and limits, with * for any text.
+        /// invoke, read, deploy, manage, manage-functions, signal, work, reference, erase or limit;
+        /// PATTERN matches the names of queues, functions, references and limits, with * for any
+        /// text.
         #[arg(long, value_name = "ACTION:PATTERN", value_parser = permission, conflicts_with = "operator")]
         allow: Vec<Permission>,
         /// Create a token for `bessemer worker`: every action on every name, so that it can
@@ -43,10 +44,10 @@ pub enum TokenCommand {
         /// --allow adds them.
         #[arg(long, conflicts_with_all = ["role", "operator"])]
         worker: bool,
-        /// Create a token for an application's web code: invoke, read, reference, signal and manage
-        /// on every name. It can submit jobs, read their results, use references, send signals and
-        /// set schedules, but cannot deploy or run functions. `manage` also lets it cancel tasks,
-        /// and configure and delete queues. --allow adds permissions.
+        /// Create a token for an application's web code: invoke, read, reference, signal and
+        /// manage-functions on every name. It can submit, cancel and retry jobs, read their
+        /// results, use references, send signals and set schedules. It cannot deploy or run
+        /// functions, or change queues. --allow adds permissions.
         #[arg(long, conflicts_with_all = ["role", "operator", "worker"])]
         client: bool,
         #[command(flatten)]
@@ -157,7 +158,8 @@ pub async fn run(command: TokenCommand, access: &Access) -> anyhow::Result<()> {
 
 /// What a worker needs to register any application and to run it.
 pub fn worker_permissions() -> Vec<Permission> {
-    let omitted = [ScopedAction::Erase, ScopedAction::Limit];
+    // `manage` includes the last of these.
+    let omitted = [ScopedAction::Erase, ScopedAction::Limit, ScopedAction::ManageFunctions];
     ScopedAction::ALL
         .into_iter()
         .filter(|action| !omitted.contains(action))
@@ -167,8 +169,8 @@ pub fn worker_permissions() -> Vec<Permission> {
 
 /// What web code needs for everything that the SDKs do with jobs and schedules.
 fn client_permissions() -> Vec<Permission> {
-    use ScopedAction::{Invoke, Manage, Read, Reference, Signal};
-    [Invoke, Read, Reference, Signal, Manage].map(Permission::all).to_vec()
+    use ScopedAction::{Invoke, ManageFunctions, Read, Reference, Signal};
+    [Invoke, Read, Reference, Signal, ManageFunctions].map(Permission::all).to_vec()
 }
 
 /// Parses `--allow`. A list or a stray space would be a valid pattern, but never the intended one.

@@ -62,6 +62,7 @@ pub(crate) fn expand(
             | ScopedAction::Deploy
             | ScopedAction::Signal
             | ScopedAction::Erase
+            | ScopedAction::ManageFunctions
             | ScopedAction::Limit => kind == ResourceKind::Code,
             ScopedAction::Read | ScopedAction::Manage => {
                 matches!(kind, ResourceKind::Code | ResourceKind::Queue)

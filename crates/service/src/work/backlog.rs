@@ -4,7 +4,7 @@
 
 use bessemer_engine::read_backlog;
 use bessemer_engine::read_work::{self, CodeView, Page, TaskView};
-use bessemer_model::ScopedAction::{Invoke, Manage};
+use bessemer_model::ScopedAction::{Invoke, ManageFunctions};
 use bessemer_model::work::{CodeRef, CodeSettings, Upload};
 use bessemer_model::{CodeId, CodeName, ProjectId, Rejection, WorkCommand, WorkOutcome};
 
@@ -70,7 +70,7 @@ impl Service {
         project: &ProjectId,
         code: &CodeRef,
     ) -> Result<(), ServiceError> {
-        caller.check(Manage, project, None, Freshness::Current)?;
+        caller.check(ManageFunctions, project, None, Freshness::Current)?;
         let found = self.current_code(project, code).await?;
         let name = match (code, &found) {
             (CodeRef::Name(name), _) | (_, Some(CodeView { name, .. })) => name,
@@ -78,7 +78,7 @@ impl Service {
                 return Err(Rejection::CodeMissing { code: id.to_string().into() }.into());
             }
         };
-        caller.may_do(Manage, project, name.as_str())?;
+        caller.may_do(ManageFunctions, project, name.as_str())?;
         caller.may_do(Invoke, project, name.as_str())?;
         let all_pools = "invoke:pool:*".parse().expect("it is a valid permission");
         match found.filter(|_| !caller.holds_in(project, &all_pools)) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_engine::read_references::{self as reads, PartsPage, ReferenceView};
 use bessemer_engine::read_routing;
-use bessemer_model::ScopedAction::{Invoke, Manage, Read, Reference};
+use bessemer_model::ScopedAction::{Invoke, ManageFunctions, Read, Reference};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::work::NewTask;
 use bessemer_model::work::reference::{READ_BYTES_MAX, READ_COUNT_MAX, ReferenceChange};
@@ -84,7 +84,7 @@ impl Service {
         let Some(task) = found.task else { return Ok(()) };
         let code = task.code_name.as_str();
         let may = |action| caller.check_found(action, project, code, Freshness::Current);
-        may(Manage).or_else(|_| may(Invoke))
+        may(ManageFunctions).or_else(|_| may(Invoke))
     }
 
     /// The references once one is settled or has another version, or as they are when the wait is
@@ -232,7 +232,7 @@ pub(crate) fn may_link(
     }
     match task.options.retry_of {
         Some(parent) if caller.fence().is_none_or(|own| own.task != parent) => {
-            caller.may_do(Manage, project, task.code.as_str())
+            caller.may_do(ManageFunctions, project, task.code.as_str())
         }
         _ => Ok(()),
     }

@@ -59,8 +59,8 @@ impl BulkAction {
 
     fn permissions(&self) -> &'static [ScopedAction] {
         match self {
-            BulkAction::Retry(_) => &[ScopedAction::Manage, ScopedAction::Invoke],
-            BulkAction::Cancel { .. } => &[ScopedAction::Manage],
+            BulkAction::Retry(_) => &[ScopedAction::ManageFunctions, ScopedAction::Invoke],
+            BulkAction::Cancel { .. } => &[ScopedAction::ManageFunctions],
             BulkAction::Delete { .. } => &[ScopedAction::Erase],
         }
     }

@@ -24,7 +24,10 @@ pub async fn ensure(
             return Ok(known);
         }
     }
-    let (name, allow) = ("dev worker".into(), texts(&ScopedAction::ALL.map(Permission::all)));
+    let mut all = ScopedAction::ALL.map(Permission::all).to_vec();
+    // `manage` includes it, and an older cluster would refuse it.
+    all.retain(|one| one.action != ScopedAction::ManageFunctions);
+    let (name, allow) = ("dev worker".into(), texts(&all));
     let create = CreateTokenRequest { name, allow, ..Default::default() };
     match ask_until(&mut session, create, waiting).await {
         Ok(token) => Ok(Some(token.token().to_owned())),
