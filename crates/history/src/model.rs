@@ -101,6 +101,8 @@ struct Counters {
     has_gaps: bool,
     /// The current request came through the IronMQ API.
     is_ironmq: bool,
+    /// The current request is applied at cluster version 7 or later.
+    is_at_version_7: bool,
     messages_left: u32,
     bytes_left: u64,
     moves_left: u32,
@@ -142,6 +144,7 @@ impl Model {
         self.settle(log_time);
         let Request { project: id, retry, origin, command } = request;
         request.check_version(self.version)?;
+        self.counters.is_at_version_7 = self.version >= ClusterVersion::V7;
         self.counters.is_ironmq = origin.as_ref().is_some_and(|origin| origin.is_ironmq);
         if let Some(attempt) = origin.as_ref().and_then(|origin| origin.attempt) {
             self.security.doubt_if_superseding(id, attempt.task);

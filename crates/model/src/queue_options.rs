@@ -103,7 +103,8 @@ pub struct OptionsPatch {
     /// Create or compare: an existing queue is left as it is. `QueueDiffers` if the patch would
     /// have changed anything but its tags.
     pub create_only: bool,
-    /// `QueueTypeFixed` if it differs from that of an existing queue.
+    /// `QueueTypeFixed` if it differs from that of an existing queue, unless only posts have
+    /// changed that queue.
     pub fifo: Option<bool>,
     /// `SettingInvalid` if true for a queue that is not FIFO.
     pub content_deduplication: Option<bool>,

@@ -2,12 +2,13 @@
 //!
 //! Not here: the search for loops (`queue/put.rs`), and what a URL means (crate `service`).
 
+use bessemer_model::work::WayIn;
 use std::sync::Arc;
 
 use bessemer_model::limits::{
-    CODE_NAME_BYTES_MAX, PUSH_CONCURRENCY_MAX, PUSH_RETRIES_DELAY_MAX, PUSH_RETRIES_DELAY_MIN,
-    PUSH_RETRIES_MAX, PUSH_TIMEOUT_MAX, PUSH_TIMEOUT_MIN, QUEUE_NAME_BYTES_MAX,
-    SUBSCRIBER_HEADERS_MAX, SUBSCRIBER_NAME_BYTES_MAX, SUBSCRIBERS_BYTES_MAX, SUBSCRIBERS_MAX,
+    PUSH_CONCURRENCY_MAX, PUSH_RETRIES_DELAY_MAX, PUSH_RETRIES_DELAY_MIN, PUSH_RETRIES_MAX,
+    PUSH_TIMEOUT_MAX, PUSH_TIMEOUT_MIN, QUEUE_NAME_BYTES_MAX, SUBSCRIBER_HEADERS_MAX,
+    SUBSCRIBER_NAME_BYTES_MAX, SUBSCRIBERS_BYTES_MAX, SUBSCRIBERS_MAX,
 };
 use bessemer_model::message::shortened;
 use bessemer_model::push::{
@@ -22,7 +23,6 @@ use bessemer_model::{
 };
 use bessemer_seam::kv::Table;
 
-use crate::code::defaults::check_trigger_pool;
 use crate::fault::{Fault, Refusal};
 use crate::push::channels::{self, SHARED};
 use crate::push::settings_of;
@@ -32,13 +32,14 @@ use crate::security::secrets;
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::tables::push::listed_key;
 use crate::tables::queue::{QueueRow, StoreOwner};
+use crate::task::submit::check_template;
 
 /// The id of a subscriber that `assign_ids` has not seen yet.
 const NEW: SubscriberId = SHARED;
 /// Bounds the channels of removed subscribers, which stay until their deliveries are dropped.
 const CHANNELS_MAX: usize = 5 * SUBSCRIBERS_MAX;
 
-/// The push settings after the patch. `existing` is `None` for a new queue.
+/// The push settings after the patch. `existing` is `None` for a queue that has no type yet.
 pub(crate) fn check(
     state: &State,
     project: &OpenProject,
@@ -192,7 +193,7 @@ fn size(subscriber: &Subscriber) -> usize {
 }
 
 fn check_subscriber(subscriber: &Subscriber) -> Result<(), Rejection> {
-    let Subscriber { name, url, local, headers, concurrency, .. } = subscriber;
+    let Subscriber { name, url, headers, concurrency, .. } = subscriber;
     if !(1..=SUBSCRIBER_NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
         return Err(Rejection::setting(format!(
             "Subscriber name {:?} is invalid. Use 1 to {SUBSCRIBER_NAME_BYTES_MAX} bytes without \
@@ -210,19 +211,26 @@ fn check_subscriber(subscriber: &Subscriber) -> Result<(), Rejection> {
     if headers.len() > SUBSCRIBER_HEADERS_MAX {
         return Err(invalid(format!("at most {SUBSCRIBER_HEADERS_MAX} headers are allowed")));
     }
-    headers.iter().try_for_each(|(name, value)| check_header(name, value)).map_err(invalid)?;
-    local.iter().try_for_each(check_destination)
+    headers.iter().try_for_each(|(name, value)| check_header(name, value)).map_err(invalid)
 }
 
-/// Checks the lengths of its names.
-pub(crate) fn check_destination(destination: &Destination) -> Result<(), Rejection> {
+/// The queue or the code need not exist.
+pub(crate) fn check_destination(
+    state: &State,
+    project: &OpenProject,
+    destination: &Destination,
+    way: WayIn,
+) -> Result<(), Rejection> {
     match destination {
         Destination::Queue(queue) => {
             check_length(Named::QueueName, queue.as_str(), QUEUE_NAME_BYTES_MAX)
         }
-        Destination::Code { code, pool } => {
-            check_length(Named::CodeName, code.as_str(), CODE_NAME_BYTES_MAX)?;
-            check_trigger_pool(pool)
+        Destination::Code(task) => {
+            let mut task = task.clone();
+            if task.timeout.is_inherited() {
+                task.timeout = state.quota(project).inherited_timeout();
+            }
+            check_template(state, project, &task, way)
         }
     }
 }
@@ -272,7 +280,7 @@ pub(crate) fn follow(
     Ok(())
 }
 
-/// Adds a new queue to the list of push queues, if it is one.
+/// Adds a queue that has just got its type to the list of push queues, if it is one.
 pub(crate) fn list(state: &mut State, project: &OpenProject, queue: &OpenQueue) {
     if queue.row.settings.push.is_some() {
         let number = project.row.number;

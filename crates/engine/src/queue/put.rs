@@ -2,16 +2,17 @@
 //!
 //! Not here: what the settings do. Source: ironmq-v3.md 3.2, 8.
 //! Invariant: a queue is never its own dead-letter queue; its other targets form no loop
-//! (`loops`); a queue's type never changes.
+//! (`loops`); a queue's type changes only while it `is_undeclared`.
 
 use bessemer_model::limits::{
     MAX_RESERVATIONS_DEFAULT, MAX_RESERVATIONS_MAX, MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN,
     MESSAGE_TIMEOUT_MAX, MESSAGE_TIMEOUT_MIN, QUEUE_NAME_BYTES_MAX,
 };
 use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
+use bessemer_model::work::WayIn;
 use bessemer_model::{
-    DeadLetter, DeadLetterPatch, Millis, OptionsPatch, Outcome, ProjectId, QueueAnnotations,
-    QueueName, QueuePatch, QueueSettings, Rejection, Rules,
+    ClusterVersion, DeadLetter, DeadLetterPatch, Millis, OptionsPatch, Outcome, ProjectId,
+    QueueAnnotations, QueueName, QueueOptions, QueuePatch, QueueSettings, Rejection, Rules,
 };
 
 use crate::fault::{Fault, Refusal};
@@ -22,6 +23,7 @@ use crate::queue::defaults::Defaults;
 use crate::queue::{alerts, annotations, check_length, check_time, options, store, worker};
 use crate::state::{OpenProject, OpenQueue, State};
 use crate::tables;
+use crate::tables::queue::QueueRow;
 
 pub(crate) fn apply(
     state: &mut State,
@@ -70,18 +72,30 @@ fn check(
         return Err(Rejection::QueueMissing { queue: name }.into());
     }
     let defaults = Defaults::of_request(state, &project.id, given.rules);
-    let before = queue.as_ref().map(|queue| queue.row.settings.clone()).unwrap_or_else(|| {
-        let mut settings = defaults.settings();
-        settings.options.fifo = given.fifo.unwrap_or(false);
-        settings
+    // IronMQ and SQS never change the type of an existing queue.
+    let may_set_type = queue.as_ref().is_none_or(|queue| {
+        state.is_at_least(ClusterVersion::V7)
+            && defaults == Defaults::Native
+            && !given.create_only
+            && is_undeclared(&queue.row)
     });
+    let mut before =
+        queue.as_ref().map_or_else(|| defaults.settings(), |queue| queue.row.settings.clone());
+    if may_set_type {
+        before.options.fifo = given.fifo.unwrap_or(false);
+    }
     let shown = defaults.shown_as_never(state).filter(|_| before.options.never_expire);
     let expiration = patch.message_expiration.filter(|given| Some(*given) != shown);
     let options = options::check(&name, before.options, expiration, given)?;
     let dead_letter = check_dead_letter(&name, before.dead_letter, patch.dead_letter.as_ref())?;
     let worker = worker::check(state, &project, before.worker, patch.worker.as_ref())?;
-    let existing = queue.as_ref().map(|_| before.push);
+    // Adding a subscriber by itself declares no type.
+    let sets_kind = may_set_type && patch.push.as_ref().is_some_and(|push| push.kind.is_some());
+    let existing = queue.as_ref().filter(|_| !sets_kind).map(|_| before.push);
     let push = push::settings::check(state, &project, &name, existing, patch, defaults)?;
+    for to in patch.push.iter().flat_map(|push| push.given()).flat_map(|one| &one.local) {
+        push::settings::check_destination(state, &project, to, WayIn::Trigger)?;
+    }
     if let (Some(queue), Some(_)) = (&queue, &patch.push) {
         push::settings::check_removed(state, &queue.row, patch)?;
     }
@@ -112,6 +126,15 @@ fn check(
     check_targets(state, &project, &name, queue.as_ref(), &settings)?;
     let annotations = check_annotations(state, &project, &name, queue.as_ref(), &settings, given)?;
     Ok(Put { project, name, queue, settings, annotations })
+}
+
+/// Whether the queue is as posts alone leave it: it has the default settings, and every message that
+/// it ever got still waits. Then no consumer depends on its type yet.
+fn is_undeclared(row: &QueueRow) -> bool {
+    let options = QueueOptions { pause: None, never_expire: false, ..row.settings.options };
+    QueueSettings { options, ..row.settings.clone() } == QueueSettings::default()
+        && row.total > 0
+        && row.unsent() + row.delayed == row.total
 }
 
 /// The annotations after the patch, if they change. Refuses a `create_only` patch that differs.
@@ -216,6 +239,9 @@ fn change(state: &mut State, put: Put) -> Result<QueueSettings, Fault> {
             }
             if let Some(before) = &before.push {
                 push::settings::follow(state, &project.id, &queue, before)?;
+            } else if settings.push.is_some() {
+                push::settings::list(state, &project, &queue);
+                state.tell_ready(&project.id, &queue);
             }
             state.save_queue(&project, &mut queue);
         }

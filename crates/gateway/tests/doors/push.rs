@@ -95,7 +95,7 @@ async fn settings_are_merged_and_the_type_is_fixed() {
     let off = ok(&server, "PUT", "/q", json!({"push": {"error_queue": ""}})).await;
     assert!(off["push"].get("error_queue").is_none());
 
-    server.post("pull", "a").await;
+    ok(&server, "PUT", "/pull", json!({"type": "pull"})).await;
     for (queue, kind) in [("/q", "pull"), ("/q", "unicast"), ("/pull", "multicast")] {
         let why = refused(&server, 409, "PUT", queue, json!({"type": kind})).await;
         assert!(why.starts_with("QueueTypeFixed"), "{why}");
