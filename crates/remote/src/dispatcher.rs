@@ -86,6 +86,7 @@ impl Remote {
             application: version.id.application().into(),
             version: version.id.name().into(),
             git_commit: version.git_commit.to_string(),
+            registration: version.registration.to_string(),
         };
         Remote { functions: Some(functions), ..self }
     }
@@ -106,6 +107,7 @@ impl Remote {
             application: functions.application.clone(),
             version: functions.version.clone(),
             git_commit: functions.git_commit.clone(),
+            registration: functions.registration.clone(),
         });
         let joined = self.calls.renew_lease(join.clone()).await?;
         if !joined.needs_functions {

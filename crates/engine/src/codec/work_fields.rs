@@ -65,6 +65,8 @@ const REGISTRATION: u8 = 1;
 const DEPLOYMENT: u8 = 85;
 /// Also a tag of a runner, where it directly follows `WORKER`.
 const WORKER_VERSION: u8 = 160;
+/// Tag of a runner, directly after `WORKER_VERSION`. Added by format 7.
+const WORKER_REGISTRATION: u8 = 161;
 /// Tag of a pool's settings.
 const PROJECT_ONLY: u8 = 1;
 /// Tags of a runner. Its row continues them.
@@ -352,6 +354,7 @@ pub(crate) fn put_capabilities(writer: &mut Writer, capabilities: Option<&Capabi
             writer.field(WORKER_VERSION, worker.version.as_ref(), |writer, version| {
                 application::put_version_id(writer, &version.id);
                 writer.text(&version.git_commit);
+                put_text_field(writer, WORKER_REGISTRATION, &version.registration);
             });
         },
     );
@@ -396,7 +399,9 @@ pub(crate) fn take_capabilities(
                     functions: reader.list(Reader::array)?,
                     version: reader.field(WORKER_VERSION, |reader| {
                         let id = application::take_version_id(reader)?;
-                        Ok(WorkerVersion { id, git_commit: reader.text()?.into() })
+                        let git_commit = reader.text()?.into();
+                        let registration = take_text_field(reader, WORKER_REGISTRATION)?;
+                        Ok(WorkerVersion { id, git_commit, registration })
                     })?,
                 }))
             })?,

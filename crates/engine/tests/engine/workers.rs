@@ -25,7 +25,7 @@ use crate::world::World;
 pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
     let version = given(words, "version=")
         .and_then(|id| VersionId::parse(&id))
-        .map(|id| WorkerVersion { id, git_commit: "3fa9c1e".into() });
+        .map(|id| WorkerVersion { id, git_commit: "3fa9c1e".into(), registration: "".into() });
     let egress = given(words, "egress=")
         .map(|report| crate::egress_words::report(world, &Vec::from_iter(report.split(','))));
     let words = Vec::from_iter(
@@ -75,17 +75,22 @@ fn the_quota_of_workers_is_per_project_and_a_lost_one_frees_its_place() {
 
 #[test]
 fn waiting_tasks_block_neither_registering_nor_a_deploy() {
-    let mut world = World::new();
-    for n in 0..=REVISIONS_MAX + 5 {
-        assert!(world.say(&format!("code f workers config={n}")).starts_with("c1 revision"));
-        world.say("submit f a");
+    // Version 6 overwrites the newest revision at the limit. Version 7 moves the tasks instead.
+    for (version, revision) in [(6, 100), (7, 107)] {
+        let mut world = World::empty();
+        crate::leftovers::say_all(&mut world, &format!("init {version} | project"));
+        for n in 0..=REVISIONS_MAX + 5 {
+            assert!(world.say(&format!("code f workers config={n}")).starts_with("c1 revision"));
+            world.say("submit f a");
+        }
+        world.say("worker a 1 f");
+        world.say("place t1@worker/1/a/1");
+        let task = TaskId(world.number_of("t1"));
+        let job = read_work::job(world.engine.kv(), task).unwrap().unwrap();
+        assert_eq!(&*job.program.config, "105");
+        assert_eq!(world.say("code f"), format!("c1 revision {revision}"));
+        world.assert_invariants("after the deploy");
     }
-    world.say("worker a 1 f");
-    world.say("place t1@worker/1/a/1");
-    let job = read_work::job(world.engine.kv(), TaskId(world.number_of("t1"))).unwrap().unwrap();
-    assert_eq!(&*job.program.config, "105");
-    assert_eq!(world.say("code f"), "c1 revision 100");
-    world.assert_invariants("after the deploy");
 }
 
 #[test]

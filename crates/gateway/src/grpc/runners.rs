@@ -106,8 +106,9 @@ impl Handler for RunnerJoinRequest {
         let batch_names = functions.batch_names.into_iter().map(CodeName::new).collect();
         let id = (!functions.version.is_empty())
             .then(|| VersionId::new(&functions.application, &functions.version));
-        let git_commit = functions.git_commit.into();
-        let version = id.transpose()?.map(|id| WorkerVersion { id, git_commit });
+        let (git_commit, registration) =
+            (functions.git_commit.into(), functions.registration.into());
+        let version = id.transpose()?.map(|id| WorkerVersion { id, git_commit, registration });
         let (digest, is_starting) = (functions.digest.to_vec(), functions.starting);
         let functions = WorkerFunctions { digest, names, batch_names, version, is_starting };
         Ok(match desk.join_worker(offer, again, functions).await? {

@@ -17,6 +17,7 @@ fn shown_worker((name, worker): (RunnerId, WorkerSummary)) -> RunnerInfo {
     RunnerInfo {
         application: worker.version.as_ref().map(|id| id.application().into()).unwrap_or_default(),
         version: worker.version.map(|id| id.name().into()).unwrap_or_default(),
+        registration: worker.registration.into(),
         threads: worker.threads,
         function_count: worker.function_count as u32,
         functions: worker.functions.iter().map(ToString::to_string).collect(),

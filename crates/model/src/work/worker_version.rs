@@ -48,14 +48,16 @@ pub struct WorkerVersion {
     pub id: VersionId,
     /// Empty if it is unknown, and in a stored runner row.
     pub git_commit: Box<str>,
+    /// The entry of the application's `registrations` that has this worker's settings. Empty if it
+    /// is unknown. Needs cluster version 7.
+    pub registration: Box<str>,
 }
 
 impl WorkerVersion {
     /// Rejects: `SettingInvalid`.
     pub fn check(&self) -> Result<(), Rejection> {
-        if self.git_commit.is_empty() {
-            return Ok(());
-        }
-        check_identifier("git commit", &self.git_commit)
+        let all = [("git commit", &self.git_commit), ("registration", &self.registration)];
+        let mut given = all.into_iter().filter(|(_, text)| !text.is_empty());
+        given.try_for_each(|(what, text)| check_identifier(what, text))
     }
 }

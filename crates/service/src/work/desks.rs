@@ -114,13 +114,16 @@ impl RunnerDesk {
         &self,
         mut offer: Offer,
         again: bool,
-        functions: WorkerFunctions,
+        mut functions: WorkerFunctions,
     ) -> Result<WorkerJoin, ServiceError> {
         let worker = self.worker.as_ref().ok_or(ServiceError::Forbidden(Denial::RunnerScope))?;
         let stored = self.group.find(|rows| read_workers::digest(rows, self.runner()))?;
         let is_known = functions.is_starting || stored == Some(worker.digest(&functions));
         if functions.names.is_empty() && !is_known {
             return Ok(WorkerJoin::NeedsFunctions);
+        }
+        if self.group.cluster().version < bessemer_model::ClusterVersion::V7 {
+            functions.version.iter_mut().for_each(|version| version.registration = "".into());
         }
         let uncovered = worker.confine(&mut offer, functions)?;
         let grant = self.propose_join(offer, again).await?;

@@ -31,6 +31,8 @@ pub struct Workers {
 pub struct WorkerSummary {
     pub runner: RunnerSummary,
     pub version: Option<VersionId>,
+    /// As in `WorkerVersion`.
+    pub registration: Box<str>,
     pub threads: u32,
     pub function_count: usize,
     /// By name. Empty unless the request named this worker.
@@ -64,6 +66,9 @@ impl Service {
         let summary = |worker: &RunnerView| WorkerSummary {
             runner: RunnerSummary::of_worker(worker.clone(), now),
             version: worker.version().cloned(),
+            registration: (worker.capabilities.as_ref().and_then(|it| it.worker_version()))
+                .map(|version| version.registration.clone())
+                .unwrap_or_default(),
             threads: worker.threads().max(1),
             function_count: coverage.functions(&worker.id).len(),
             functions: coverage.functions(&worker.id).filter(|_| only.is_some()).cloned().collect(),

@@ -35,7 +35,11 @@ pub(super) fn offer(runner: &RunnerId, boot: u64) -> Option<Box<WorkerOffer>> {
     // Workers with one digest have the same functions.
     let digest = (2 * u128::from(boot) + u128::from(has_all)).to_be_bytes();
     let name = if has_all { "stable" } else { PAUSED_VERSIONS[boot as usize / 2 % 2] };
-    let version = Some(WorkerVersion { id: version_id(name), git_commit: "".into() });
+    let version = Some(WorkerVersion {
+        id: version_id(name),
+        git_commit: "".into(),
+        registration: "".into(),
+    });
     Some(Box::new(WorkerOffer { project, digest, functions: Vec::from_iter(ids), version }))
 }
 
