@@ -22,7 +22,7 @@ use bessemer_engine::read_workers;
 use bessemer_model::limits::CODES_MAX;
 use bessemer_model::work::task_group::GroupState;
 use bessemer_model::work::worker_version::VersionId;
-use bessemer_model::{Millis, ProjectId, QueueName, TaskId};
+use bessemer_model::{CodeName, Millis, ProjectId, QueueName, TaskId};
 use bessemer_seam::kv::KvRead;
 
 use super::QUEUES_EXAMINED_MAX;
@@ -148,10 +148,12 @@ impl Examination {
         let project = read::project(view, &self.project)?;
         let project = project.ok_or_else(|| project_missing(&self.project))?;
         let now = read::group(view)?.log_time;
-        let mut search = Search { of: &self, view, now, found: Attention::default() };
+        let (found, scheduled) = Default::default();
+        let mut search = Search { of: &self, view, now, found, scheduled };
         search.quotas(&project)?;
         search.queues(&project)?;
         let codes = read_stats::codes(view, &self.project, "", CODES_MAX as u32, now)?;
+        search.schedules()?;
         let dropped = search.dropped_functions(&codes)?;
         for code in &codes {
             search.code(code, dropped.get(&code.name))?;
@@ -159,7 +161,6 @@ impl Examination {
         for code in read_stats::unknown_codes(view, &self.project, now)? {
             search.unknown_function(&code)?;
         }
-        search.schedules()?;
         search.task_groups()?;
         let dependents = read_dependents::all(view, &self.project)?;
         search.missing_codes(&dependents);
@@ -234,6 +235,8 @@ pub(super) struct Search<'a> {
     pub view: &'a dyn KvRead,
     pub now: Millis,
     found: Attention,
+    /// The number of active schedules of each function.
+    pub scheduled: BTreeMap<CodeName, u64>,
 }
 
 impl Search<'_> {
@@ -547,6 +550,9 @@ impl Search<'_> {
         let code = schedule.asked.task.code.as_str();
         if schedule.cancelled || schedule.paused || !self.of.caller.sees(code) {
             return Ok(());
+        }
+        if !schedule.over {
+            *self.scheduled.entry(schedule.asked.task.code.clone()).or_default() += 1;
         }
         self.skipped_runs(schedule);
         let Some(missed) = read_stats::missed_runs(self.view, schedule.id)? else { return Ok(()) };

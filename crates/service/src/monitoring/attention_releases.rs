@@ -1,7 +1,7 @@
-//! The items of `attention` about unfinished jobs that a release cannot run.
+//! The items of `attention` about unfinished jobs and schedules that a release cannot run.
 //!
-//! Invariant: suspended and delayed jobs need no worker yet, so an application that restarts or has
-//! scaled to zero is not reported for them.
+//! Invariant: schedules, and suspended and delayed jobs, need no worker yet, so an application that
+//! restarts or has scaled to zero is not reported for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,15 +38,16 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Those of `codes` that have suspended or delayed tasks and no worker, although their
-    /// application has workers in their pool. Each comes with the name of that application.
+    /// Those of `codes` that have schedules, or suspended or delayed tasks, and no worker, although
+    /// their application has workers in their pool. Each comes with the name of that application.
     pub(super) fn dropped_functions(
         &self,
         codes: &[CodeStats],
     ) -> Result<BTreeMap<CodeName, String>, Fault> {
         let (view, project, mut dropped) = (self.view, &self.of.project, BTreeMap::new());
-        let delayed = codes.iter().filter(|code| code.delayed > 0);
-        let mut names = BTreeSet::from_iter(delayed.map(|code| &code.name));
+        let used =
+            codes.iter().filter(|it| it.delayed > 0 || self.scheduled.contains_key(&it.name));
+        let mut names = BTreeSet::from_iter(used.map(|code| &code.name));
         let number = read_workers::project_number(view, project)?;
         let Some(number) = number.filter(|_| !names.is_empty()) else { return Ok(dropped) };
         let workers = read_workers::with_disconnected(view, number)?;
@@ -78,13 +79,19 @@ impl Search<'_> {
     }
 
     pub(super) fn stranded_tasks(&mut self, code: &CodeStats, application: &str) {
-        let (name, count) = (code.name.as_str(), code.delayed + code.waiting);
+        let (name, jobs) = (code.name.as_str(), code.delayed + code.waiting);
+        let schedules = self.scheduled.get(&code.name).copied().unwrap_or(0);
+        let (users, remedy) =
+            match (counted(jobs, "unfinished job"), counted(schedules, "schedule")) {
+                (users, _) if schedules == 0 => (users, "jobs"),
+                (_, users) if jobs == 0 => (users, "schedules"),
+                (first, second) => (format!("{first} and {second}"), "jobs and schedules"),
+            };
         let detail = format!(
-            "No worker can run {}, because the workers of {application} do not have the function \
-             {name}. If you renamed it, give the new function aliases=[{name:?}]. Otherwise start \
-             a worker that has it, or cancel its jobs.",
-            counted(count, "unfinished job")
+            "No worker can run {users}, because the workers of {application} do not have the \
+             function {name}. If you renamed it, give the new function aliases=[{name:?}]. \
+             Otherwise start a worker that has it, or cancel its {remedy}."
         );
-        self.add((AttentionKind::NoWorker, name), count, None, detail);
+        self.add((AttentionKind::NoWorker, name), jobs + schedules, None, detail);
     }
 }
