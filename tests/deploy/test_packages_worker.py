@@ -121,7 +121,7 @@ class Installed(User):
     def test_the_wheel_runs_a_python_function(self):
         self.sh("python3 -m venv venv\n" + blocks(INSTALL, HEADING)[0])
         (self.home / "app/tasks.py").write_text(PYTHON_TASKS)
-        worker = self.start_worker("bessemer", "worker", "tasks", "--processes=1")
+        worker = self.start_worker("bessemer", "worker", "tasks", "--app=shop", "--processes=1")
         self.assertIn("hello, Ada", self.sh("bessemer code invoke greet Ada"))
         self.assertEqual(worker.stop(), 0)
 

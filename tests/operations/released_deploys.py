@@ -106,6 +106,7 @@ class RollingDeployTest(ProjectTest):
             "python": ([sys.executable, "jobs.py"], ["jobs", f"--python={sys.executable}"]),
             "node": (["node", "jobs.mjs"], ["jobs.mjs"]),
         }[language]
+        application.append("--app=jobs")
         leaving = self.start_worker(first, *application, f"--pools=default,{FIRST}").ready()
         submit = {"tasks": [{"code": "approval", "payload": '{"args": []}'}]}
         [task] = self.ok(self.call("POST", f"{self.v1}/tasks", submit))["ids"]

@@ -49,7 +49,7 @@ def start_worker(cluster, tmp_path):
 
         def start(url):
             log = tmp_path / f"worker-{url.rsplit(':', 1)[1]}.log"
-            command = ["env", "-C", tmp_path, binary(), "worker", "tasks", "--processes=1"]
+            command = ["env", "-C", tmp_path, binary(), "worker", "tasks", "--app=shop", "-c1"]
             env = environment(cluster, url) | {"BESSEMER_TOKEN": token}
             worker = Worker(spawn(*command, log=log, env=env), log)
             workers.callback(worker.remove)

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from testkit import wait_until
-from worker_command_support import WorkerTest
+from worker_command_support import WorkerTest, refusal
 
 TASKS = """
 import bessemer
@@ -183,18 +183,12 @@ class Names(Base):
         start_in("v2/billing").ready()
         self.assertEqual(self.code("report")["application"], "billing")
         self.assertEqual(start_in("mail").process.wait(60), 2)
-        self.output("code", "delete", "report", "--yes")
-        self.output("app", "forget", "billing")
         for directory in "releases/20270105", "shop-green":
-            start_in(directory).ready()
-        self.assertEqual(self.code("report")["application"], "tasks")
+            self.assertIn("would be named tasks", refusal(start_in(directory)))
 
-    def test_functions_leave_the_application_worker_and_still_call_each_other(self):
+    def test_functions_of_applications_with_derived_names_call_each_other(self):
         caller = "import bessemer\n@bessemer.task\ndef ask():\n"
         caller += "    return bessemer.function('report').invoke()"
-        self.service("", "reports", TASKS, "--app", "worker").ready().stop()
-        self.service("", "asks", caller, "--app", "worker").ready().stop()
-        self.assertEqual(self.service("", "mailer", TASKS).process.wait(60), 2)
         for worker in [self.service("", "reports", TASKS), self.service("", "asks", caller)]:
             worker.ready()
         self.assertEqual(

@@ -96,6 +96,18 @@ class Worker:
         print(self.output())
 
 
+def refusal(worker: Worker) -> str:
+    """The output of a worker that must not start."""
+
+    def has_ended() -> bool:
+        assert " is ready: " not in worker.output(), "the worker has started"
+        return worker.process.poll() is not None
+
+    wait_until("the worker is refused", 120, has_ended)
+    assert worker.process.returncode == 2
+    return worker.output()
+
+
 class WorkerTest(ProjectTest):
     def setUp(self) -> None:
         super().setUp()

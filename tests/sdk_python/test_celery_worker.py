@@ -360,7 +360,7 @@ class CeleryWorker(WorkerTest):
         for name in "shop", "blog":
             self.write(library, name)
         first = self.start("-A", "shop", "--app", "shop").prints("create code library")
-        second = self.start("-A", "blog", "--app", "blog")
+        second = self.start("-A", "blog", "--app", "blog", "-Q", "blog")
         # The first keeps making progress for longer than the 10 seconds that one claim may take.
         for _ in range(130):
             first.process.send_signal(signal.SIGSTOP)

@@ -119,7 +119,7 @@ class Loading(WorkerTest):
         (self.work / "node_modules/@shop").mkdir(parents=True)
         (self.work / "node_modules/@shop/value").symlink_to(root / "packages/value")
         (root / "node_modules/plain").symlink_to("../packages/plain")
-        worker = self.start("tasks.cjs", "--reload").ready()
+        worker = self.start("tasks.cjs", "--app=shop", "--reload").ready()
         for count, (name, text) in enumerate(values.items(), 1):
             (root / name).write_text(text.replace("1", "2"))
             worker.ready(1 + count)

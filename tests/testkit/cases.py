@@ -5,7 +5,9 @@ import http.client
 import json
 import os
 import pathlib
+import secrets
 import shutil
+import string
 import subprocess
 import tempfile
 import unittest
@@ -27,10 +29,18 @@ from testkit.wait import under_load, until_applied, wait_until
 
 
 @contextlib.contextmanager
-def temporary_directory(parent: str | None = None) -> Iterator[pathlib.Path]:
-    """Tolerates files that a task still writes while it is removed."""
-    # A worker may be named after a directory that has no digit, which must not happen by chance.
-    directory = pathlib.Path(tempfile.mkdtemp("0", "bessemer-test-", parent))
+def temporary_directory(parent: str | None = None, named: bool = False) -> Iterator[pathlib.Path]:
+    """Tolerates files that a task still writes while it is removed.
+
+    A worker of a module such as `tasks` names its application after a directory that has no digit.
+    That is the case exactly if the directory is `named`.
+    """
+    if named:
+        name = "bessemer-test-" + "".join(secrets.choice(string.ascii_lowercase) for _ in range(9))
+        directory = pathlib.Path(parent or tempfile.gettempdir(), name)
+        directory.mkdir(0o700)
+    else:
+        directory = pathlib.Path(tempfile.mkdtemp("0", "bessemer-test-", parent))
     try:
         yield directory
     finally:
@@ -136,7 +146,7 @@ class ProjectTest(ClusterTest):
         """Directs requests and commands to a project, which is created unless `token` is given."""
         self.project, self.token = project, token or self.create_project(project)
         self.v1, self.v2, self.v3 = (f"/{api}/projects/{project}" for api in ("v1", 2, 3))
-        self.work = self.enterContext(temporary_directory())
+        self.work = self.enterContext(temporary_directory(named=True))
         self.environment = {
             **own_environment(),
             "PATH": f"{os.path.dirname(binary())}{os.pathsep}{os.environ['PATH']}",

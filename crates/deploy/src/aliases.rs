@@ -10,9 +10,7 @@ use serde_json::Value;
 
 use super::app::{App, Kind, Reference, Resource, Spec};
 use super::document::{Node, Problems};
-
-/// The settings that an SDK's hook sets. The hook of `ingest` is named `ingest.on_failure`.
-const HOOKS: [&str; 2] = ["on_failure", "on_cancel"];
+use super::hooks::HOOKS;
 
 /// Compares the hooks and aliases in a function's source, `options`, with the manifest.
 /// `is_served` means that the program itself maps a task's name to its function.
@@ -167,6 +165,27 @@ mod tests {
         let order = Vec::from_iter(plan.ids("create").map(|id| id.name.as_str()));
         let place = |name: &str| order.iter().position(|it| *it == name).unwrap();
         assert!(place("a.on_cancel") < place("a") && place("new.on_cancel") < place("new"));
+    }
+
+    #[test]
+    fn a_hook_inherits_from_the_manifest_what_it_inherits_from_the_source() {
+        let given = json!({"secrets": ["KEY"], "allow": ["post:q"], "memory_mib": 512,
+            "limits": {"keep_failures_ms": 3_600_000}});
+        let manifest = "[functions.f]\nsecrets = ['KEY']\nallow = ['post:q']\nmemory_mib = 512
+            keep_failures = '1h'\naliases = ['old']\nretries = 3";
+        let (mut job, mut hook) = (given.clone(), given);
+        (job["on_failure"], job["aliases"]) = (json!("code:f.on_failure"), json!(["old"]));
+        (job["retries"], hook["aliases"]) = (json!(3), json!(["old.on_failure"]));
+        let bare = |hook| json!({"f": {"on_failure": "code:f.on_failure"}, "f.on_failure": hook});
+        let specs = |app: App| {
+            Vec::from_iter(app.resources.into_iter().map(|(id, it)| format!("{id} {:?}", it.spec)))
+        };
+        assert_eq!(
+            specs(load(manifest, "python", &bare(json!({}))).unwrap()),
+            specs(load("", "python", &json!({"f": job, "f.on_failure": hook})).unwrap())
+        );
+        let app = load(manifest, "python", &bare(json!({"memory_mib": 64}))).unwrap();
+        assert_eq!(settings(&app, "f.on_failure").memory_mib, Some(64));
     }
 
     #[test]

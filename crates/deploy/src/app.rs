@@ -11,6 +11,7 @@ use bessemer_wire_core::v1;
 
 use super::codes::{self, Package};
 use super::document::{Node, Problems, suggest};
+use super::ownership::Reach;
 use super::signature::Signature;
 use super::{aliases, keys, triggers};
 
@@ -55,11 +56,6 @@ pub struct Id {
 }
 
 impl Id {
-    /// Whether it is a schedule of Celery's `--beat`, which no manifest declares.
-    pub fn is_of_beat(&self) -> bool {
-        self.kind == Kind::Schedule && self.name.starts_with("beat.")
-    }
-
     /// Of a subscriber: its queue and its own name.
     pub fn in_queue(&self) -> Option<(&str, &str)> {
         self.name.rsplit_once('/').filter(|_| self.kind == Kind::Subscriber)
@@ -85,15 +81,6 @@ pub enum Spec {
 impl Spec {
     pub fn is_on_workers(&self) -> bool {
         matches!(self, Spec::Code(code) if code.settings.as_ref().is_some_and(|it| it.on_workers))
-    }
-
-    /// Whether it creates tasks or deliveries, unless it is paused.
-    pub fn is_trigger(&self) -> bool {
-        match self {
-            Spec::Schedule(_) | Spec::Route(_) => true,
-            Spec::Queue(queue) => queue.worker.is_some() || queue.push.is_some(),
-            Spec::Code(_) | Spec::Limit(_) => false,
-        }
     }
 
     pub fn subscribers(&self) -> Vec<Id> {
@@ -134,8 +121,7 @@ pub struct App {
     /// Empty without `--env`.
     pub environment: String,
     pub resources: BTreeMap<Id, Resource>,
-    /// Whether a manifest declares its triggers, so that it pauses those that the manifest lacks.
-    pub has_manifest: bool,
+    pub reach: Reach,
     /// What the manifest declares for other workers, or for `deploy`.
     pub foreign: BTreeSet<Id>,
     /// The secrets that must exist, each with a place that names it.
@@ -153,8 +139,8 @@ impl App {
     /// Converts the result of `parse`, and builds its packages.
     pub fn build(root: &Node, manifest: &Path, environment: &str) -> anyhow::Result<App> {
         let (name, at) = (root.text("name"), root.place("name").to_owned());
-        let mut app =
-            App { name, at, environment: environment.into(), has_manifest: true, ..App::default() };
+        let (environment, reach) = (environment.into(), Reach::Application);
+        let mut app = App { name, at, environment, reach, ..App::default() };
         let mut problems = Problems::default();
         triggers::add(&mut app, root, &mut problems);
         codes::add(&mut app, root, manifest, &mut problems)?;

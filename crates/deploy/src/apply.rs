@@ -87,6 +87,9 @@ impl<'a> Applier<'a> {
     }
 
     async fn apply(&mut self, plan: &Plan, mut done: impl FnMut(&Step)) -> anyhow::Result<()> {
+        for id in &plan.idle_functions {
+            self.lock.set_paused(id, true).await?;
+        }
         // New queues come first, since a post by new code would create them with the wrong type.
         for step in &plan.steps {
             if let Change::Create(Spec::Queue(queue)) = &step.change {

@@ -21,9 +21,9 @@ use super::arity::Arity;
 use super::build::{self, Source};
 use super::diff::manifest_key;
 use super::document::{Node, Problems, suggest};
-use super::keys;
 use super::schema::choice;
 use super::triggers::backoff;
+use super::{hooks, keys};
 use crate::packing::has_shebang;
 
 /// Settings of the process or container that a runner creates for a function.
@@ -100,7 +100,7 @@ pub struct Function {
     line: u64,
     /// In the JSON of `PutCode`, or with the keys of the manifest.
     #[serde(default)]
-    settings: Map<String, Value>,
+    pub(super) settings: Map<String, Value>,
     #[serde(default)]
     arguments: Arity,
 }
@@ -196,17 +196,21 @@ pub fn add_functions(
         }
     }
     functions.retain(|function| overrides.get(&function.name).is_enabled());
+    let inherited =
+        Vec::from_iter(functions.iter().map(|it| hooks::inherited(it, &functions, overrides)));
     let mut aliases =
         Vec::from_iter(functions.iter().flat_map(Function::aliases).map(String::from));
     let tables = root.enabled("code").chain(root.enabled("functions"));
     aliases.extend(tables.flat_map(|(_, table)| table.list("aliases")));
+    aliases.extend(inherited.iter().flat_map(|layer| layer.list("aliases")));
     let aliases = BTreeSet::from_iter(aliases);
     let codes = app.names(Kind::Code).chain(functions.iter().map(|function| &function.name));
     let codes = codes.chain(&aliases);
     let granted =
         grants(root, &app.name, on_workers, codes.collect(), app.names(Kind::Queue).collect());
     let mut ignored = BTreeSet::new();
-    for Function { name, handler, file, line, mut settings, arguments } in functions {
+    for (function, inherited) in functions.into_iter().zip(inherited) {
+        let Function { name, handler, file, line, mut settings, arguments } = function;
         arguments.check_schedules(&name, root, problems);
         app.signatures.insert(name.clone(), arguments.signature);
         let path = dir.join(&file);
@@ -224,7 +228,7 @@ pub fn add_functions(
         for (limit, given) in super::limits::declarations(&options, declared) {
             super::limits::add_declared(app, root, (&limit, &at), given, problems);
         }
-        let mut node = layered(app, root, &[&options, overrides.get(&name), &granted]);
+        let mut node = layered(app, root, &[&options, &inherited, overrides.get(&name), &granted]);
         if on_workers {
             let is_removed =
                 |key: &&str| node.entries.remove(*key).is_some_and(|it| !it.value.is_null());
@@ -484,7 +488,7 @@ fn resource(
             (_, name) => (Kind::Queue.named(name), "", name),
         };
         references.push(Reference { at: node.place(key).into(), to, may_loop: false });
-        Some(v1::TaskDestination { code: code.into(), queue: queue.into(), pool: String::new() })
+        Some(v1::TaskDestination { code: code.into(), queue: queue.into(), ..Default::default() })
     });
     references.extend(Reference::of(Kind::Code, &node, "on_abort"));
     let (retry_delay_ms, mut retry_delay_max_ms) = backoff(&node, Millis::ZERO, problems);

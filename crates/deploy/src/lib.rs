@@ -1,6 +1,7 @@
 //! Makes a project match an application's manifest, for `bessemer deploy` and `bessemer worker`.
 //!
 //! `app` reads the manifest, `live` the cluster, `plan` compares them, and `apply` writes.
+//! `ownership` decides what a release may change.
 //! Invariant: nothing is written before a plan without problems exists, and none of a deploy's
 //! state is on this machine.
 
@@ -14,6 +15,7 @@ pub mod diff;
 pub mod document;
 pub mod env_file;
 mod history;
+mod hooks;
 pub mod keys;
 pub mod limits;
 pub mod live;
@@ -21,6 +23,7 @@ pub mod lock;
 pub mod manifest;
 pub mod notifications;
 pub mod origin;
+pub mod ownership;
 pub mod packing;
 mod pending;
 pub mod plan;
@@ -30,6 +33,7 @@ mod setting;
 pub mod signature;
 mod sweeper;
 mod syntax;
+mod task_options;
 #[cfg(test)]
 mod tests;
 pub mod triggers;

@@ -10,6 +10,7 @@ use bessemer_model::permission::DEFAULT_POOL;
 use bessemer_wire_core::v1::{self, ScheduleState};
 
 use super::app::{App, Id, Kind, Spec};
+use super::ownership::Posted;
 
 #[derive(Default)]
 pub struct Live {
@@ -34,8 +35,13 @@ pub struct Live {
     pub code_count: u64,
     /// The triggers that are paused, by hand or by a release.
     pub paused: BTreeSet<Id>,
-    /// The schedules and queues that a release of the application has paused.
+    /// The schedules and queues that a release of the application has paused, and the functions
+    /// whose idleness has let it pause triggers.
     pub own_pauses: BTreeSet<Id>,
+    /// The queues that nothing has configured.
+    pub posted: BTreeMap<Id, Posted>,
+    /// The functions that no worker has had for ten minutes. Only a running worker knows any.
+    pub idle: BTreeSet<String>,
     /// Limits that no deploy set.
     pub changed_by_hand: Vec<v1::DeploymentChange>,
 }
@@ -73,25 +79,6 @@ impl Live {
             live.pending = super::pending::uses(session, &targets, codes).await?;
         }
         Ok(live)
-    }
-
-    /// Treats `app` as the owner of what it declares of another application, if it declares all of
-    /// that one's functions and they run on workers. A worker without a manifest derives its
-    /// application's name, so this is the same application. Returns those resources by former owner.
-    pub fn take_over_from_workers(&mut self, app: &App) -> BTreeMap<String, Vec<Id>> {
-        let mut others = BTreeMap::<String, Vec<Id>>::new();
-        for (id, owner) in self.owners.iter().filter(|(_, owner)| **owner != app.name) {
-            others.entry(owner.clone()).or_default().push(id.clone());
-        }
-        let is_declared = |id: &Id| app.resources.contains_key(id);
-        others.retain(|_, ids| {
-            let mut functions = ids.iter().filter(|id| id.kind == Kind::Code).peekable();
-            let is_on_workers = |id| self.resources.get(id).is_some_and(Spec::is_on_workers);
-            functions.peek().is_some() && functions.all(|id| is_declared(id) && is_on_workers(id))
-        });
-        others.values_mut().for_each(|ids| ids.retain(is_declared));
-        self.owners.extend(others.values().flatten().map(|id| (id.clone(), app.name.clone())));
-        others
     }
 
     pub fn exists(&self, id: &Id) -> bool {
@@ -133,12 +120,7 @@ impl Live {
             self.paused.extend(std::mem::take(&mut route.paused).then(|| id.clone()));
             self.resources.insert(id, Spec::Route(Box::new(route)));
         }
-        let all = Paging::ALL.fetch(async |previous, per_page| {
-            let request = v1::ListSchedulesRequest { previous, per_page, ..Default::default() };
-            let page = session.call(request).await?;
-            Ok(Page { entries: page.schedules, next: page.next })
-        });
-        for schedule in all.await?.entries {
+        for schedule in schedules(session).await? {
             if !matches!(schedule.state(), ScheduleState::Active | ScheduleState::Paused) {
                 continue;
             }
@@ -175,6 +157,7 @@ impl Live {
     async fn read_queue(&mut self, session: &mut Session, id: &Id) -> anyhow::Result<Spec> {
         let request = v1::GetQueueRequest { queue: id.name.clone(), ..Default::default() };
         let mut queue = session.call(request).await?;
+        self.posted.extend(Posted::of(&queue).map(|posted| (id.clone(), posted)));
         if let Some(push) = &mut queue.push {
             for subscriber in &mut push.subscribers {
                 // A put keeps the form of a subscriber's ids if it names none.
@@ -231,7 +214,16 @@ pub async fn applications(session: &mut Session) -> anyhow::Result<Vec<v1::Appli
     Ok(listed.applications)
 }
 
-pub async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {
+pub(crate) async fn schedules(session: &mut Session) -> anyhow::Result<Vec<v1::Schedule>> {
+    let all = Paging::ALL.fetch(async |previous, per_page| {
+        let request = v1::ListSchedulesRequest { previous, per_page, ..Default::default() };
+        let page = session.call(request).await?;
+        Ok(Page { entries: page.schedules, next: page.next })
+    });
+    Ok(all.await?.entries)
+}
+
+async fn read_code(session: &mut Session, code: String) -> anyhow::Result<Spec> {
     let code = session.call(v1::GetCodeRequest { code, ..Default::default() }).await?;
     let mut settings = code.settings.unwrap_or_default();
     // The API shows an inherited pool as the default one.

@@ -10,7 +10,7 @@ use bessemer_wire_core::reflect::Object;
 use bessemer_wire_core::v1::{ApplicationResource, DeploymentReport, UpdateApplicationRequest};
 use tokio::time::{Instant, sleep};
 
-use super::app::{App, Id};
+use super::app::{App, Id, Kind};
 use crate::origin::holder;
 
 /// How long a killed deploy keeps others out.
@@ -73,10 +73,16 @@ impl Lock {
         self.record(ids, &[]).await
     }
 
-    /// Pauses a trigger that the manifest no longer has, or ends that pause.
+    /// Pauses a trigger that the manifest no longer has, or ends that pause. For a function, it
+    /// only records whether triggers are paused because no worker has it.
     pub async fn set_paused(&mut self, id: &Id, is_paused: bool) -> anyhow::Result<()> {
         let mut request = self.renewal.clone();
-        if is_paused { &mut request.pause } else { &mut request.resume }.push(resource(id));
+        if id.kind == Kind::Code {
+            let record = ApplicationResource { kind: "pause".into(), name: id.to_string() };
+            if is_paused { &mut request.own } else { &mut request.disown }.push(record);
+        } else {
+            if is_paused { &mut request.pause } else { &mut request.resume }.push(resource(id));
+        }
         self.session.call(request).await.map(drop)
     }
 

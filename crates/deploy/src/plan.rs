@@ -17,10 +17,8 @@ use super::app::{App, Id, Kind, Resource, Spec};
 use super::diff::{detail, differences};
 use super::document::{Problems, suggest};
 use super::live::Live;
+use super::ownership::{self, Claim, Posted};
 use super::schema::duration;
-
-/// The handler that the Python SDK registers for every Celery task.
-pub const CELERY_HANDLER: &str = "bessemer.celery._entry.handle";
 
 /// What a plan may do beyond creating and updating the application's own resources. Each field is
 /// the flag of `bessemer deploy` with that name.
@@ -79,6 +77,8 @@ pub struct Plan {
     pub forgotten: Vec<Id>,
     /// The application owns a pause of each, although it is not paused or is about to be deleted.
     pub ended_pauses: Vec<Id>,
+    /// The functions whose idleness lets the steps pause triggers.
+    pub idle_functions: BTreeSet<Id>,
     pub switches_environment: bool,
     /// Limits that no deploy set.
     pub changed_by_hand: Vec<v1::DeploymentChange>,
@@ -173,21 +173,17 @@ impl Planner<'_> {
     }
 
     fn compare(&mut self, id: &Id, resource: &Resource) {
-        let (at, owner) = (&resource.node.at, self.live.owners.get(id));
-        if let Some(other) = owner.filter(|owner| **owner != self.app.name) {
-            if self.share_celery_task(id, resource, other) {
+        let at = &resource.node.at;
+        let claim = match ownership::claim(self.app, self.live, id, self.options.adopt) {
+            Claim::Refused(why) => return self.problems.add(at, why),
+            Claim::Share { on_abort, warning } => {
+                self.plan.shared_aborts.extend(Some(on_abort).filter(|it| !it.is_empty()));
+                self.plan.warnings.extend(warning);
+                self.plan.unchanged += 1;
                 return;
             }
-            let same = match self.app.has_manifest {
-                true => String::new(),
-                false => format!(" give --app {other} if this is that application,"),
-            };
-            let why = format!(
-                "{id} belongs to the application {other}; rename it,{same} or run `bessemer app \
-                 forget {other}` and deploy with --adopt"
-            );
-            return self.problems.add(at, why);
-        }
+            claim => claim,
+        };
         let (id, mut new) = (id.clone(), resource.spec.clone());
         let Some(mut old) = self.live.resources.get(&id).cloned() else {
             self.warn_of_unnamed(&new);
@@ -217,10 +213,9 @@ impl Planner<'_> {
         self.align_trigger(&mut old, &mut new);
         let by_hand = &self.plan.changed_by_hand;
         let mut details = Vec::from_iter(differences(&id, &old, &new, by_hand).iter().map(detail));
-        let lacks_owner = owner.is_none() && id.kind != Kind::Limit;
-        if lacks_owner && self.options.adopt {
+        if claim == Claim::Adopt || (claim == Claim::AdoptIfChanged && !details.is_empty()) {
             details.insert(0, "adopted".into());
-        } else if lacks_owner && !details.is_empty() {
+        } else if claim == Claim::Use && !details.is_empty() {
             let why = format!(
                 "{id} exists with other settings, and no deploy created it; rename it, or give \
                  --adopt to take it over"
@@ -232,47 +227,6 @@ impl Planner<'_> {
         } else {
             self.plan.steps.push(Step { id, change: Change::Update { old, new }, details });
         }
-    }
-
-    /// Several Celery applications may import the same library's task, whose name they cannot
-    /// change. The task keeps its owner and its settings. Returns false for any other resource.
-    fn share_celery_task(&mut self, id: &Id, resource: &Resource, owner: &str) -> bool {
-        let (Some(Spec::Code(old)), Spec::Code(new)) =
-            (self.live.resources.get(id), &resource.spec)
-        else {
-            return false;
-        };
-        let (mut old, mut new) = (old.clone(), new.clone());
-        let (Some(theirs), Some(ours)) = (&old.settings, &mut new.settings) else { return false };
-        if ![theirs, &*ours].iter().all(|it| it.on_workers && it.handler == CELERY_HANDLER) {
-            return false;
-        }
-        // Applications with the same `main` share Celery's built-in tasks, whatever they import.
-        if ours.at_most_once != theirs.at_most_once && !id.name.starts_with("celery.") {
-            let why = format!(
-                "{id} belongs to the application {owner}, in which it has another acks_late; give \
-                 it the same value with task_annotations, or use another project"
-            );
-            self.problems.add(&resource.node.at, why);
-            return true;
-        }
-        ours.on_abort.clone_from(&theirs.on_abort);
-        self.plan.shared_aborts.extend(Some(ours.on_abort.clone()).filter(|it| !it.is_empty()));
-        old.package_checksum.clear();
-        // These name the application, and every Celery task has `invoke:*` and `read:*` anyway.
-        for settings in old.settings.iter_mut().chain(&mut new.settings) {
-            settings.allow.retain(|it| !it.starts_with("invoke@") && !it.starts_with("read@"));
-        }
-        let changes = differences(id, &Spec::Code(old), &Spec::Code(new), &[]);
-        if !changes.is_empty() {
-            self.plan.warnings.push(format!(
-                "{id} keeps the settings of the application {owner}, which registered it first. \
-                 Not applied: {}",
-                Vec::from_iter(changes.iter().map(detail)).join(", ")
-            ));
-        }
-        self.plan.unchanged += 1;
-        true
     }
 
     fn warn_of_unnamed(&mut self, new: &Spec) {
@@ -293,7 +247,9 @@ impl Planner<'_> {
             ("type", old.r#type != new.r#type, format!("{:?}", old.r#type().word())),
             ("fifo", old.fifo != new.fifo, old.fifo.to_string()),
         ];
-        for (key, _, value) in fixed.iter().filter(|(_, differs, _)| *differs) {
+        let is_fixed =
+            self.live.posted.get(&Kind::Queue.named(&old.name)) != Some(&Posted::Untouched);
+        for (key, _, value) in fixed.iter().filter(|(_, differs, _)| is_fixed && *differs) {
             let why = format!(
                 "queue {} exists with {key} = {value}, which cannot change; use another name, or \
                  delete the queue",
@@ -384,17 +340,9 @@ impl Planner<'_> {
             is_active || plan.forgotten.contains(id) || plan.ids("delete").any(|it| it == *id)
         };
         plan.ended_pauses = live.own_pauses.iter().filter(has_ended).cloned().collect();
-        if !app.has_manifest {
-            return;
-        }
         for id in &plan.kept {
-            let is_trigger =
-                id.kind == Kind::Subscriber || live.resources.get(id).is_some_and(Spec::is_trigger);
-            if is_trigger
-                && !live.paused.contains(id)
-                && !app.foreign.contains(id)
-                && !id.is_of_beat()
-            {
+            if let Some(idle) = ownership::pauses(app, live, id) {
+                plan.idle_functions.extend(idle);
                 // A renamed schedule must not run twice, and a renamed subscriber must miss nothing.
                 let at = if id.kind == Kind::Schedule { 0 } else { plan.steps.len() };
                 plan.steps.insert(at, step(id, Change::Pause));

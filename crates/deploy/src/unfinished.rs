@@ -1,4 +1,5 @@
-//! Finds the unfinished jobs that a release cannot run, for the warnings of a worker or a deploy.
+//! Finds the unfinished jobs and the schedules that a release cannot run, for the warnings of a
+//! worker or a deploy.
 //!
 //! Invariants: it only reads; its requests are bounded, so it may miss jobs; a warning quotes no
 //! argument's value.
@@ -9,10 +10,10 @@ use bessemer_connection::exit::has_code;
 use bessemer_connection::pages::{Page, Paging};
 use bessemer_connection::session::Session;
 use bessemer_model::limits::PER_PAGE_MAX;
-use bessemer_wire_core::v1::{self, RevisionPolicy, TaskState};
+use bessemer_wire_core::v1::{self, RevisionPolicy, ScheduleState, TaskState};
 
 use super::app::{App, Kind};
-use super::live::applications;
+use super::live::{applications, parse_id, schedules};
 
 /// Pages of each of the two lists from which the sample is taken.
 const PAGES_MAX: usize = 3;
@@ -20,36 +21,54 @@ const PAGES_MAX: usize = 3;
 const SAMPLE_PER_FUNCTION_MAX: usize = 20;
 const SAMPLE_MAX: usize = 200;
 
-/// The functions of a project that have suspended, delayed or waiting tasks.
+/// The functions of a project, with the numbers of their suspended, delayed or waiting tasks.
 pub struct Unfinished(Vec<v1::Code>);
+
+/// A function that an application owns and that is still in use, but that a release lacks.
+#[derive(Clone, Copy)]
+pub struct Undeclared<'a> {
+    pub code: &'a v1::Code,
+    /// Its active schedules that belong to no manifest, such as those of `Schedule.set`.
+    schedules: usize,
+}
 
 impl Unfinished {
     pub async fn read(session: &mut Session) -> anyhow::Result<Unfinished> {
         let all = Paging::ALL.fetch(async |previous, per_page| {
             let request = v1::ListCodesRequest { previous, per_page, ..Default::default() };
-            let mut page = session.call(request).await?;
-            page.codes.retain(|code| code.waiting > 0);
+            let page = session.call(request).await?;
             Ok(Page { entries: page.codes, next: page.next })
         });
         Ok(Unfinished(all.await?.entries))
     }
 
-    /// Those that the application owns, but that this release does not declare.
     pub async fn undeclared(
         &self,
         session: &mut Session,
         app: &App,
-    ) -> anyhow::Result<Vec<&v1::Code>> {
+    ) -> anyhow::Result<Vec<Undeclared<'_>>> {
         let is_declared = |it: &&v1::Code| app.resources.contains_key(&Kind::Code.named(&it.name));
         let mut codes = Vec::from_iter(self.0.iter().filter(|code| !is_declared(code)));
-        if !codes.is_empty() {
-            let own = applications(session).await?.into_iter().find(|it| it.name == app.name);
-            let mut owned = own.unwrap_or_default().resources;
-            owned.retain(|resource| resource.kind == Kind::Code.word());
-            let owned = BTreeSet::from_iter(owned.into_iter().map(|resource| resource.name));
-            codes.retain(|code| owned.contains(&code.name));
+        if codes.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(codes)
+        let own = applications(session).await?.into_iter().find(|it| it.name == app.name);
+        let owned = own.unwrap_or_default().resources.into_iter();
+        let owned = BTreeSet::from_iter(owned.filter_map(|it| parse_id(&it.kind, &it.name)));
+        codes.retain(|code| owned.contains(&Kind::Code.named(&code.name)));
+        let mut counts = BTreeMap::<String, usize>::new();
+        for schedule in if codes.is_empty() { Vec::new() } else { schedules(session).await? } {
+            let is_active = schedule.state() == ScheduleState::Active;
+            let v1::NewSchedule { name, task, .. } = schedule.asked.unwrap_or_default();
+            if is_active && !owned.contains(&Kind::Schedule.named(name)) {
+                *counts.entry(task.unwrap_or_default().code).or_default() += 1;
+            }
+        }
+        let all = codes.into_iter().map(|code| Undeclared {
+            code,
+            schedules: counts.get(&code.name).copied().unwrap_or(0),
+        });
+        Ok(all.filter(|it| it.code.waiting > 0 || it.schedules > 0).collect())
     }
 
     /// One warning for each function that has sampled jobs whose arguments do not fit it.
@@ -93,7 +112,7 @@ impl Unfinished {
         session: &mut Session,
         app: &App,
     ) -> anyhow::Result<Vec<(&v1::Code, Vec<String>)>> {
-        let wanted = self.0.iter().filter(|code| app.signature(&code.name).is_some());
+        let wanted = self.0.iter().filter(|it| it.waiting > 0 && app.signature(&it.name).is_some());
         let mut found =
             BTreeMap::from_iter(wanted.map(|code| (code.name.as_str(), (code, Vec::new()))));
         let total: u64 = self.0.iter().map(|code| code.waiting).sum();
@@ -141,17 +160,29 @@ fn has_only_its_payload(task: &v1::Task) -> bool {
     task.message_id.is_none() && (task.group.is_none() || task.group_index.is_some())
 }
 
-/// The warning about a function that `Unfinished::undeclared` has returned.
-pub fn undeclared_warning(code: &v1::Code) -> String {
-    let (name, jobs) = (&code.name, jobs(code.waiting));
-    let fate = match code.settings.as_ref().is_some_and(|it| it.on_workers) {
-        true => format!("its workers cannot run {jobs} of that name"),
-        false => format!("{jobs} of that name will run the code of an earlier deploy"),
-    };
-    format!(
-        "this release has no function {name}, so {fate}. If you renamed it, give the new function \
-         aliases=[{name:?}]. To drop its jobs, run `bessemer task cancel --all --function {name}`"
-    )
+impl Undeclared<'_> {
+    pub fn warning(&self) -> String {
+        let (name, count) = (&self.code.name, self.schedules);
+        let (mut users, mut remedy) = (Vec::new(), String::new());
+        if self.code.waiting > 0 {
+            users.push(jobs(self.code.waiting));
+            remedy +=
+                &format!(" To drop its jobs, run `bessemer task cancel --all --function {name}`.");
+        }
+        if count > 0 {
+            users.push(format!("{count} schedule{}", if count == 1 { "" } else { "s" }));
+            remedy += " Set its schedules again with the new name, or cancel them.";
+        }
+        let (users, remedy) = (users.join(" and "), remedy.trim_end_matches('.'));
+        let fate = match self.code.settings.as_ref().is_some_and(|it| it.on_workers) {
+            true => format!("its workers cannot run {users} of that name"),
+            false => format!("{users} of that name will run the code of an earlier deploy"),
+        };
+        format!(
+            "this release has no function {name}, so {fate}. If you renamed it, give the new \
+             function aliases=[{name:?}].{remedy}"
+        )
+    }
 }
 
 pub(super) fn jobs(count: u64) -> String {

@@ -14,6 +14,7 @@ use tokio::process::Command;
 
 use crate::Worker;
 use crate::application::{Launch, Modules};
+use crate::egress::Egress;
 use crate::parent::Parent;
 use crate::start::{on_startup_output, start_max};
 
@@ -56,7 +57,7 @@ pub async fn describe(
     let running = async {
         match may_stay {
             true => run_as_parent(worker, command, scratch, must_stay).await,
-            false => run(worker, command).await.map(End::Exited),
+            false => run(&worker.egress, command).await.map(End::Exited),
         }
     };
     let time_max = start_max(worker);
@@ -87,13 +88,13 @@ pub async fn describe(
     ))
 }
 
-async fn run(worker: &Worker<'_>, mut command: Command) -> io::Result<ExitStatus> {
+pub(crate) async fn run(egress: &Egress, mut command: Command) -> io::Result<ExitStatus> {
     // SAFETY: the call between fork and exec neither allocates nor locks.
     unsafe {
         command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
     }
     command.stdin(Stdio::null());
-    let mut child = worker.egress.spawn(command)?;
+    let mut child = egress.spawn(command)?;
     let _group = child.id().and_then(|id| Pid::from_raw(id as i32)).map(ProcessGroup);
     child.wait().await
 }

@@ -39,8 +39,9 @@ const RESTART_WAIT_MAX: Duration = Duration::from_secs(30);
 pub enum Failure {
     /// The cluster refuses the worker, so running tasks cannot report their outcomes.
     Cluster(anyhow::Error),
-    /// No process can be forked any more, but running tasks can finish.
-    Parent(anyhow::Error),
+    /// No process can be forked any more, or another application runs this one's tasks. Running
+    /// tasks can finish.
+    Application(anyhow::Error),
 }
 
 pub struct Generation {
@@ -59,8 +60,8 @@ pub struct Generation {
     /// Dropping it stops the runner.
     stop: oneshot::Sender<()>,
     running: JoinSet<()>,
-    /// Restores the release's settings after a rollback, while `serve` polls it. It never ends.
-    following: Pin<Box<dyn Future<Output = ()>>>,
+    /// Follows the rule of ownership while `serve` polls it. It ends if the worker must stop.
+    following: Pin<Box<dyn Future<Output = anyhow::Error>>>,
     _publishing: JoinSet<()>,
     scratch: Scratch,
 }
@@ -91,7 +92,8 @@ impl Generation {
         let Worker { args, cluster, .. } = worker;
         let (scratch, mut application) = (Scratch::create()?, args.application.clone());
         application.apply |= args.reload;
-        let mut found = spawn_blocking(|| application.find()).await??;
+        let has_url = args.access.url.iter().any(|url| !url.trim().is_empty());
+        let mut found = spawn_blocking(move || application.find(has_url)).await??;
         found.launch.env.extend(cluster.variables.iter().cloned());
         let (publishing, variable) = publish_fallback(&cluster.calls, scratch.path());
         found.launch.env.push(variable);
@@ -139,12 +141,10 @@ impl Generation {
         ));
         let (file, alone_min) =
             (CurrentFile::new(scratch.path()), Duration::from_secs(args.rollback_after_secs));
-        let following = registration.follow(cluster.session.clone(), file, alone_min);
+        let following =
+            registration.follow(cluster.session.clone(), start.runner.clone(), file, alone_min);
         Generation {
-            following: Box::pin(async {
-                following.await;
-                std::future::pending().await
-            }),
+            following: Box::pin(following),
             parent,
             processes,
             activity,
@@ -166,10 +166,10 @@ impl Generation {
         loop {
             tokio::select! {
                 changed = self.joins.changed() => if changed.is_err() { break },
-                () = &mut self.following => {}
+                error = &mut self.following => return Failure::Application(error),
                 Some(status) = async { Some(self.parent.as_mut()?.exited().await) } => {
                     let why = format!("the application's parent process has exited ({status})");
-                    return Failure::Parent(ended(Exit::Failure, why));
+                    return Failure::Application(ended(Exit::Failure, why));
                 }
             }
             let is_fit = self.processes.is_fit().await;

@@ -108,7 +108,7 @@ pub struct WorkerArgs {
     /// Start no worker. Exit with 0 if the one at --ops-listen is ready, and otherwise with 1.
     #[arg(long, requires = "ops_listen")]
     check: bool,
-    /// For tests: how long an earlier release must be the only one before it restores its settings.
+    /// For tests: how long a release or a function must lack workers before it loses what it owns.
     #[arg(long, hide = true, value_name = "SECS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..))]
     rollback_after_secs: u64,
     /// Be the command that stands in for an attached process, which is behind this socket.
@@ -208,7 +208,7 @@ impl Worker<'_> {
             let (wait, mut end) = tokio::select! {
                 failure = generation.serve(&self.health) => match failure {
                     Failure::Cluster(error) => (Duration::ZERO, Some(Err(error))),
-                    Failure::Parent(error) => {
+                    Failure::Application(error) => {
                         status(&format!("{error}; waiting for running tasks"));
                         (drain_max, Some(Err(error)))
                     }

@@ -14,7 +14,7 @@ use bessemer_runner::backend::Backend;
 use bessemer_runner::process::{Local, LocalProgram, Processes};
 
 use crate::Worker;
-use crate::application::{Configured, Found, Launch, Modules, Registration};
+use crate::application::{Configured, Found, Launch, ModuleReader, Modules, Registration};
 use crate::describe::describe;
 use crate::hello::Announcements;
 use crate::offer::{offer, process_count};
@@ -37,7 +37,9 @@ pub async fn start_loaders(
 ) -> anyhow::Result<Started> {
     systemd::starting(start_max(worker));
     let (described, mut parent) = describe(worker, &found.launch, modules, scratch.path()).await?;
-    let (offer, registration) = register(worker, found.described(&described)?).await?;
+    let mut registration = found.described(&described)?;
+    registration.modules = Some(ModuleReader::new(worker, &found.launch, scratch.path()));
+    let (offer, registration) = register(worker, registration).await?;
     if let Some(parent) = &mut parent {
         systemd::starting(start_max(worker));
         parent.start(start_max(worker)).await?;
@@ -105,7 +107,7 @@ async fn register(
     mut registration: Registration,
 ) -> anyhow::Result<(Offer, Registration)> {
     let offer = offer(worker, &registration)?;
-    registration.register(&mut worker.cluster.session.clone()).await?;
+    registration.register(&mut worker.cluster.session.clone(), &offer.pools).await?;
     Ok((offer, registration))
 }
 

@@ -5,11 +5,12 @@
 
 mod beat;
 mod launch;
+mod modules;
 mod name;
+mod peers;
 mod register;
 mod release;
 mod unfinished;
-mod unnamed;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,8 @@ use serde_json::{Map, Value, json};
 
 use self::launch::CELERY_MODULE;
 pub use self::launch::{Launch, Modules};
+pub use self::modules::ModuleReader;
+use self::peers::Peers;
 pub use self::register::run_time_ms_max;
 pub use self::release::CurrentFile;
 use crate::hello::Hello;
@@ -34,6 +37,7 @@ use bessemer_deploy::codes::{self, Described};
 use bessemer_deploy::document::{Node, Problems};
 use bessemer_deploy::manifest::{MANIFEST, read_manifest};
 use bessemer_deploy::origin::git_commit;
+use bessemer_deploy::ownership::{self, Reach};
 use bessemer_deploy::plan::Options;
 use bessemer_deploy::{aliases, keys, triggers};
 
@@ -56,7 +60,7 @@ pub struct ApplicationArgs {
     #[arg(long, value_name = "NAME")]
     env: Option<String>,
     /// Name of the application. Default: that of the manifest, or else the name of the project or of
-    /// the first module.
+    /// the first module. With --url, it is required if that name is generic, such as tasks.
     #[arg(long, value_name = "NAME", value_parser = checked_name)]
     app: Option<String>,
     /// Name of this version of the code, such as an image tag. Default: the git commit, or else a
@@ -66,11 +70,12 @@ pub struct ApplicationArgs {
     /// Python interpreter. Default: the first that has the SDK, of the active virtual environment,
     /// .venv, python3 on PATH, and the one beside this program.
     #[arg(long, value_name = "PATH")]
-    python: Option<PathBuf>,
+    pub python: Option<PathBuf>,
     /// Apply the settings even if this version was registered before, as in a rollback.
     #[arg(long)]
     pub apply: bool,
-    /// Take over functions that are deployed to the cluster's runners.
+    /// Take over functions that are deployed to the cluster's runners, or that another module
+    /// defines.
     #[arg(long)]
     take_over: bool,
     /// Take over resources that exist already and belong to no application.
@@ -150,12 +155,20 @@ pub struct Registration {
     pub batch_functions: Vec<String>,
     pub version: WorkerVersion,
     app: App,
-    digest: String,
     options: Options,
     /// Also if the cluster knows the digest.
     applies: bool,
-    /// Neither a manifest nor `--app` names the application.
-    has_derived_name: bool,
+    /// The file of each function and alias.
+    files: BTreeMap<String, PathBuf>,
+    /// `None` for a command.
+    pub modules: Option<ModuleReader>,
+    /// What the rule of ownership knows about this worker.
+    own: ownership::Worker,
+    peers: Peers,
+    /// The Celery tasks that belong to other applications, each with its owner.
+    shared: BTreeMap<String, String>,
+    /// The functions that no worker has had for ten minutes.
+    idle: BTreeSet<String>,
 }
 
 impl ApplicationArgs {
@@ -165,8 +178,9 @@ impl ApplicationArgs {
         if file.is_dir() { file.join(MANIFEST) } else { file.to_owned() }
     }
 
-    /// Reads the manifest, and finds the interpreter. Blocks.
-    pub fn find(mut self) -> anyhow::Result<Found> {
+    /// Reads the manifest, and finds the interpreter. Blocks. `has_url` means that the cluster was
+    /// named by its URL, so that other services may use it too.
+    pub fn find(mut self, has_url: bool) -> anyhow::Result<Found> {
         let has_modules =
             self.celery.is_some() || self.python.is_some() || !self.modules.is_empty();
         if self.command.first().is_some_and(|first| launch::is_module(first)) {
@@ -207,6 +221,13 @@ impl ApplicationArgs {
             // functions must still be able to call each other.
             let (name, allow) =
                 (name::derive(&launch, self.celery.as_deref()), ["invoke:*", "read:*"]);
+            if has_url && name::is_generic(&name) {
+                let why = format!(
+                    "this application would be named {name}, and another service of that name \
+                     could run its jobs. Give it a name of its own with --app NAME"
+                );
+                return Err(ended(Exit::Usage, why));
+            }
             root = Node::from_json(&root.at, json!({"name": name, "defaults": {"allow": allow}}));
         }
         Ok(Found { launch, args: self, root, dir: source.dir, is_partial, has_manifest })
@@ -258,8 +279,12 @@ impl Found {
             return Err(ended(Exit::Usage, why));
         }
         let app = self.app(&described, &configured)?;
+        let mut files = BTreeMap::from_iter(
+            described.functions.iter().map(|it| (it.name.clone(), it.file.clone())),
+        );
         for (alias, name) in &app.aliases {
             handlers.insert(alias.clone(), handlers[name].clone());
+            files.insert(alias.clone(), files[name].clone());
         }
         let mut pools = BTreeSet::from([DEFAULT_POOL.to_owned()]);
         pools.extend(described.pools.iter().cloned());
@@ -280,7 +305,18 @@ impl Found {
         };
         let id =
             VersionId::new(&app.name, &name).map_err(|why| ended(Exit::Usage, why.to_string()))?;
-        let version = WorkerVersion { id, git_commit: git_commit.into() };
+        // Workers that load different modules of one release share the part after the dot.
+        let registration =
+            format!("{digest}.{:.8}", blake3::hash(name.as_bytes()).to_hex().as_str());
+        let (git_commit, reported) = (git_commit.into(), registration.as_str().into());
+        let version = WorkerVersion { id, git_commit, registration: reported };
+        let own = ownership::Worker {
+            application: app.name.clone(),
+            version: name,
+            registration,
+            functions: handlers.keys().cloned().collect(),
+            ..Default::default()
+        };
         let ApplicationArgs { apply: applies, take_over, adopt, switch_env, .. } = self.args;
         let has_derived_name = !self.has_manifest && self.args.app.is_none();
         let adopt = adopt || has_derived_name;
@@ -294,10 +330,14 @@ impl Found {
             batch_functions,
             version,
             app,
-            digest,
             options,
             applies,
-            has_derived_name,
+            files,
+            modules: None,
+            own,
+            peers: Peers::default(),
+            shared: BTreeMap::new(),
+            idle: BTreeSet::new(),
         })
     }
 
@@ -314,8 +354,11 @@ impl Found {
     /// Leaves out `[code]` tables, the functions of other workers, and the triggers of both.
     fn app(&self, described: &Described, configured: &Configured) -> anyhow::Result<App> {
         let functions = described.functions.iter();
-        let own = BTreeSet::from_iter(functions.flat_map(|it| it.aliases().chain([&*it.name])));
-        let is_own = |name: &String| own.contains(name.as_str());
+        let own = BTreeSet::from_iter(functions.flat_map(|it| {
+            let names = it.aliases().chain([&*it.name]).map(str::to_owned);
+            names.chain(self.root.get("functions").get(&it.name).list("aliases"))
+        }));
+        let is_own = |name: &String| own.contains(name);
         let (mut root, mut problems) =
             (Node::from_json(&self.root.at, json!({})), Problems::default());
         for (at, part) in &configured.manifests {
@@ -339,7 +382,11 @@ impl Found {
             name: root.text("name"),
             at: root.place("name").to_owned(),
             environment: self.args.env.clone().unwrap_or_default(),
-            has_manifest: self.has_manifest,
+            reach: match (self.has_manifest, self.is_partial) {
+                (false, _) => Reach::Functions,
+                (true, false) => Reach::Program,
+                (true, true) => Reach::Manifest,
+            },
             ..App::default()
         };
         triggers::add(&mut app, &root, &mut problems);
@@ -347,8 +394,9 @@ impl Found {
             |name: &String| !is_own(name) && (self.is_partial || root.get("code").has(name));
         app.resources.retain(|id, resource| {
             let mut targets = resource.references.iter().map(|it| &it.to);
+            let is_of_beat = configured.beat_prefix.iter().any(|it| beat::has_prefix(id, it));
             let stays =
-                id.is_of_beat() || !targets.any(|to| to.kind == Kind::Code && is_foreign(&to.name));
+                is_of_beat || !targets.any(|to| to.kind == Kind::Code && is_foreign(&to.name));
             if !stays {
                 app.foreign.extend(resource.spec.subscribers().into_iter().chain([id.clone()]));
             }

@@ -10,8 +10,8 @@ use bessemer_deploy::build::{document, read};
 use super::launch::{DJANGO_SETTINGS, Launch};
 use super::version::release_name;
 
-/// The application of every such worker before release 0.6, and of one that offers no name.
-pub const UNNAMED: &str = "worker";
+/// The application of a worker that offers no name.
+const UNNAMED: &str = "worker";
 
 /// Modules and directories that say nothing about the service.
 const GENERIC: [&str; 14] = [
@@ -29,6 +29,11 @@ pub fn derive(launch: &Launch, celery: Option<&str>) -> String {
         name => name,
     });
     name.map(|name| release_name(&name)).filter(|it| !it.is_empty()).unwrap_or(UNNAMED.into())
+}
+
+/// Whether other services of the project are likely to derive the same name.
+pub fn is_generic(name: &str) -> bool {
+    GENERIC.contains(&name)
 }
 
 fn directory(dir: &Path) -> Option<String> {

@@ -19,8 +19,9 @@ use bessemer_deploy::lock::Lock;
 use bessemer_deploy::manifest::{MANIFEST, directory, read_manifest};
 use bessemer_deploy::notifications::NotificationPlan;
 use bessemer_deploy::origin::git_commit;
+use bessemer_deploy::ownership::take_over_from_workers;
 use bessemer_deploy::plan::{Change, Options, Plan, Step};
-use bessemer_deploy::unfinished::{Unfinished, undeclared_warning};
+use bessemer_deploy::unfinished::{Undeclared, Unfinished};
 use bessemer_deploy::{build, codes, keys};
 use bessemer_wire_core::v1::RevisionPolicy;
 use clap::builder::NonEmptyStringValueParser;
@@ -126,7 +127,7 @@ pub async fn once(args: &DeployArgs, access: &Access) -> anyhow::Result<Deployed
     let app = App::build(&manifest, &args.manifest_path(), args.environment())?;
     let mut live = Live::read(&mut session, &app, args.prune).await?;
     if args.take_over {
-        live.take_over_from_workers(&app);
+        take_over_from_workers(&app, &mut live);
     }
     let mut moved = 0;
     let mut plan = Plan::new(&app, &live, args.options())?;
@@ -177,11 +178,11 @@ async fn warn_of_unfinished_jobs(
     plan: &Plan,
 ) -> anyhow::Result<()> {
     let unfinished = Unfinished::read(session).await?;
-    for code in unfinished.undeclared(session, app).await? {
+    for undeclared @ Undeclared { code, .. } in unfinished.undeclared(session, app).await? {
         // Workers may register further functions of the application.
         let is_deployed = code.settings.as_ref().is_some_and(|settings| !settings.on_workers);
         if is_deployed && plan.kept.contains(&Kind::Code.named(&code.name)) {
-            warn(&escaped(&undeclared_warning(code)));
+            warn(&escaped(&undeclared.warning()));
         }
     }
     unfinished.unfit(session, app).await?.iter().for_each(|warning| warn(&escaped(warning)));
@@ -214,7 +215,7 @@ async fn with_lock(
     show: impl Fn(&Step),
 ) -> anyhow::Result<(Plan, u64)> {
     let mut live = Live::read(&mut session, app, args.prune).await?;
-    let taken = args.take_over.then(|| live.take_over_from_workers(app));
+    let taken = args.take_over.then(|| take_over_from_workers(app, &mut live));
     let plan = Plan::new(app, &live, args.options())?;
     let deleted: Vec<String> = plan.ids("delete").map(Id::to_string).collect();
     if !deleted.is_empty() {
