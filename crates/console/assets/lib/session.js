@@ -114,10 +114,13 @@ function allows(session, need, action, name) {
   if (need === "operator") return false;
   if (!session.scoped) return ROLES.indexOf(session.role ?? "") >= ROLES.indexOf(need);
   if (!action) return need === "reader";
-  return (session.permissions ?? []).some(
-    (permission) =>
-      permission.startsWith(`${action}:`) &&
-      (name === undefined || matches(permission.slice(action.length + 1), name)),
+  const actions = action === "manage-functions" ? [action, "manage"] : [action];
+  return (session.permissions ?? []).some((permission) =>
+    actions.some(
+      (one) =>
+        permission.startsWith(`${one}:`) &&
+        (name === undefined || matches(permission.slice(one.length + 1), name)),
+    ),
   );
 }
 

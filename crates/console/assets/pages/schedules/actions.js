@@ -61,7 +61,7 @@ export function Actions({ project, schedule }) {
         "Its existing tasks continue.",
       ),
     );
-  const manages = session.can("member", "manage", task.code);
+  const manages = session.can("member", "manage-functions", task.code);
   const starts = managesAndStarts(session, task.code);
   return [
     manages && h(Button, { key: "cancel", kind: "danger", onClick: cancel }, "Cancel schedule"),

@@ -89,7 +89,7 @@ export const CANCEL = {
   states: [...NOT_STARTED, "suspended", "running"],
   defaults: NOT_STARTED,
   filters: {},
-  isAllowed: ({ can }, code) => can("member", "manage", code),
+  isAllowed: ({ can }, code) => can("member", "manage-functions", code),
   // Otherwise each freed slot would start another of the tasks.
   oldestFirst: false,
   options: (states) => ({ keep_running: !states.includes("running") }),

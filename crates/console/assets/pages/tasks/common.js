@@ -170,7 +170,7 @@ export function Unfinished() {
  * @param {string} [code] Default: any.
  */
 export const managesAndStarts = ({ can }, code) =>
-  can("member", "manage", code) && can("member", "invoke", code);
+  can("member", "manage-functions", code) && can("member", "invoke", code);
 
 /** @param {Wait} wait */
 export function waitText({ kind, name }) {

@@ -105,7 +105,7 @@ function Actions({ project, group }) {
   const onClick = () => openDialog((onClose) => h(CancelDialog, { project, group, onClose }));
   // The members of a group that was never sealed run on after it has failed.
   const isActive = !group.ended_at_ms || (group.state === "failed" && group.pending > 0);
-  if (!names.every((name) => can("member", "manage", name))) return null;
+  if (!names.every((name) => can("member", "manage-functions", name))) return null;
   if (isActive) return h(Button, { kind: "danger", icon: "stop", onClick }, "Cancel group");
   const { code, queue } = group.then ?? {};
   const hasFailures = group.complete < group.total;

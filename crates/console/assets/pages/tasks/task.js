@@ -60,7 +60,7 @@ function Actions({ project, task, hasSteps }) {
       hasSteps &&
         can("member", "signal", task.code) &&
         h(Button, { key: "signal", icon: "send", onClick: open(SignalDialog) }, "Send signal"),
-      can("member", "manage", task.code) &&
+      can("member", "manage-functions", task.code) &&
         h(
           Button,
           { key: "cancel", kind: "danger", icon: "stop", onClick: open(CancelDialog) },
