@@ -183,6 +183,8 @@ def value(schema: Schema) -> str:
             return count_range(schema["minimum"], schema["maximum"])
         case ["string", "number"]:
             return "duration"
+        case ["integer", "object"]:
+            return "number, or a table of numbers"
         case ["string", "array"]:
             return "text, or a list of texts"
         case kind:

@@ -106,6 +106,25 @@ class ScheduleTest(ProjectTest):
         self.output("schedule", "update", schedule, "--clear", "repeat")
         self.assertEqual(self.minutes(schedule), [420])
 
+    @pytest.mark.quick
+    def test_the_cli_gives_triggers_options_and_erases_a_customers_schedule(self):
+        options = ["--key", "acme", "--unique", "sync", "--cost", "5", "--expires-secs", "60"]
+        when = ["--every-secs", "3600", "--start-at", iso(START_MS)]
+        own = self.output("schedule", "create", "report", *when, *options).strip()
+        other = self.output("schedule", "create", "report", *when, "--key", "zeta").strip()
+        self.output("schedule", "update", own, "--replace", "--clear", "cost")
+        task = self.info(own)["task"]
+        found = [task.get(field) for field in ["unique", "replace", "expires_ms", "cost"]]
+        self.assertEqual(found, ["sync", True, 60_000, None])
+
+        self.output("route", "add", "POST", "/a", "--function", "report", "--key", "acme")
+        [route] = self.ok(self.call("GET", f"{self.v1}/routes"))["routes"]
+        self.assertEqual(route["task"]["key"], "acme")
+
+        self.output("task", "delete", "--all", "--key", "acme", "--cancel")
+        left = self.ok(self.call("GET", f"{self.v1}/schedules"))["schedules"]
+        self.assertEqual([schedule["id"] for schedule in left], [other])
+
     def test_a_new_expression_does_not_wait_for_the_first_run_of_the_old_one(self):
         schedule = self.ok(self.create(cron="0 0 29 2 *"))["ids"][0]
         self.output("schedule", "update", schedule, "--cron", "@hourly")

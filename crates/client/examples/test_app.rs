@@ -478,8 +478,9 @@ async fn check_costs(project: &Project) -> Outcome {
     assert_eq!(plain.status().await?.cost, Some(1800));
     let expected = BTreeMap::from([("requests".to_owned(), 2), ("tokens".to_owned(), 400)]);
     assert_eq!(named.status().await?.limit_costs, expected);
-    let unknown = call().limit_cost("token", 1).submit(project).await.expect_err("a typo");
-    assert!(unknown.detail.contains(r#"no shared limit named "token""#), "{unknown}");
+    // The manifest can give a function limits that its definition does not name.
+    let other = call().limit_cost("credits", 1).submit(project).await?;
+    assert_eq!(other.status().await?.limit_costs, BTreeMap::from([("credits".to_owned(), 1)]));
     Ok(())
 }
 

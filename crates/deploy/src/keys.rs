@@ -24,6 +24,7 @@ use super::schema::Type::{
 };
 use super::schema::{Key, Type};
 use super::setting::{Setting, keys_of};
+use super::task_options::{self, OF_ROUTE, OF_SCHEDULE, OF_WORKER};
 
 pub const CODE_NAME: Type = Name(limits::CODE_NAME_BYTES_MAX);
 const QUEUE_NAME: Type = Name(limits::QUEUE_NAME_BYTES_MAX);
@@ -71,12 +72,12 @@ static SECTIONS: &[Key] = &[
     Key("queues", Map(&QUEUE_NAME, &Table(&[QUEUE, ENABLED])), "Queues and their triggers."),
     Key(
         "schedules",
-        Map(&SCHEDULE_NAME, &Table(&[SCHEDULE, PLACEMENT, ENABLED])),
+        Map(&SCHEDULE_NAME, &Table(&[SCHEDULE, OF_SCHEDULE, PLACEMENT, ENABLED])),
         "Recurring tasks.",
     ),
     Key(
         "routes",
-        Map(&Parsed(route), &Table(&[ROUTE, PLACEMENT, ENABLED])),
+        Map(&Parsed(route), &Table(&[ROUTE, OF_ROUTE, PLACEMENT, ENABLED])),
         "Routes, named by method and path, as in \"POST /hooks\".",
     ),
     Key(
@@ -351,7 +352,7 @@ static QUEUE: &[Key] = &[
     ),
     Key("rotate_returned", Flag, "A returned message goes behind the ready ones."),
     Key("dead_letter", Table(&[DEAD_LETTER]), "Moves messages that were reserved too often."),
-    Key("worker", Table(&[WORKER, PLACEMENT]), "Runs a task for each message or batch."),
+    Key("worker", Table(&[WORKER, OF_WORKER, PLACEMENT]), "Runs a task for each message or batch."),
     Key("push", Table(&[PUSH]), "Settings of deliveries to subscribers."),
     Key(
         "subscribers",
@@ -419,15 +420,6 @@ static SCHEDULE: &[Key] = &[
         "What happens if a run is due while the previous task has not finished.",
     ),
     Key("catch_up", OneOf(&["one", "never", "all"]), "What happens to missed runs."),
-    Key("priority", PRIORITY, "Priority of the tasks."),
-    Key("delay", Duration(Millis::ZERO, limits::TASK_DELAY_MAX), "Delay of each task."),
-    Key(
-        "expires",
-        Duration(Millis(1), limits::TASK_DELAY_MAX),
-        "Cancels a task that has not started by then.",
-    ),
-    Key("label", Text(limits::LABEL_BYTES_MAX), "Label of the tasks."),
-    Key("key", Name(limits::TASK_KEY_BYTES_MAX), "Key of the tasks, for per-key limits."),
 ];
 
 static ROUTE: &[Key] = &[
@@ -459,10 +451,11 @@ pub fn settings() -> impl Iterator<Item = &'static Setting> {
     SETTING_ROWS.iter().chain(PLACEMENT_ROWS)
 }
 
-/// The task settings as a JSON array, one per line, for `sdk/generate`.
+/// The settings of a function and the options of a task, one per line, for `sdk/generate`. They are
+/// the members of a JSON object.
 pub fn settings_json() -> String {
     let rows: Vec<String> = settings().map(|setting| setting.to_json().to_string()).collect();
-    format!("[\n{}\n]", rows.join(",\n"))
+    format!("\"settings\":[\n{}\n],\"options\":{}", rows.join(",\n"), task_options::to_json())
 }
 
 pub fn json_schema() -> Value {

@@ -4,6 +4,7 @@
 
 use bessemer_model::Millis;
 use bessemer_model::limits::TASK_CPUS_MAX;
+use bessemer_model::work::cost::COST_MAX;
 use bessemer_model::work::policy::check_limit_names;
 use bessemer_model::work::shared_limit::check_name;
 use bessemer_model::work::{Cpus, Rate};
@@ -36,6 +37,8 @@ pub enum Type {
     Parsed(fn(&str) -> Result<(), String>),
     /// Text such as `100/s`.
     Rate,
+    /// A number, or a table of numbers by shared limit.
+    Cost,
     /// The name of a shared limit, or a list of them. Becomes text with commas, as in the API.
     LimitNames,
     OneOf(&'static [&'static str]),
@@ -120,6 +123,16 @@ impl Type {
             ),
             Type::Parsed(parse) => parse(text()?).map(|()| value.clone()),
             Type::Rate => text()?.parse::<Rate>().map(|_| value.clone()),
+            Type::Cost => match value.as_object() {
+                Some(by_limit) => {
+                    let entry = |(name, amount): (&String, &Value)| {
+                        check_name(name)?;
+                        Ok((name.clone(), Type::Count(1, COST_MAX).convert(amount)?))
+                    };
+                    by_limit.iter().map(entry).collect()
+                }
+                None => Type::Count(1, COST_MAX).convert(value),
+            },
             Type::LimitNames if value.is_array() => {
                 let names = Type::List(&Type::Parsed(check_name)).convert(value)?;
                 let names = names.as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -161,6 +174,7 @@ impl Type {
             Type::Text(max) => json!({"type": "string", "maxLength": max}),
             Type::Name(max) => json!({"type": "string", "minLength": 1, "maxLength": max}),
             Type::Parsed(_) | Type::Rate => json!({"type": "string"}),
+            Type::Cost => json!({"type": ["integer", "object"], "minimum": 1, "maximum": COST_MAX}),
             Type::LimitNames => json!({"type": ["string", "array"], "items": {"type": "string"}}),
             Type::OneOf(words) => json!({"enum": words}),
             Type::Scalar => json!({"type": ["string", "integer", "boolean"]}),

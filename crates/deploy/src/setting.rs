@@ -67,7 +67,7 @@ fn kind_name(kind: Type) -> &'static str {
         Type::Rate => "rate",
         Type::OneOf(_) => "choice",
         Type::List(_) => "list",
-        Type::Scalar | Type::Payload(_) | Type::Map(..) | Type::Table(_) => "other",
+        Type::Scalar | Type::Cost | Type::Payload(_) | Type::Map(..) | Type::Table(_) => "other",
     }
 }
 

@@ -4,13 +4,14 @@ use std::time::UNIX_EPOCH;
 
 use bessemer_model::push::{check_header, default_retries};
 use bessemer_model::route::FixedReply;
-use bessemer_model::work::Timetable;
+use bessemer_model::work::{Timetable, WayIn};
 use bessemer_model::{Millis, limits};
 use bessemer_wire_core::v1::{self, DeduplicationScope, QueueType, RouteAuth};
 
 use super::app::{App, Kind, Reference, Resource, Spec};
 use super::document::{Node, Problems};
 use super::schema::{choice, duration};
+use super::task_options;
 
 pub fn add(app: &mut App, root: &Node, problems: &mut Problems) {
     super::limits::add(app, root, problems);
@@ -104,6 +105,7 @@ fn queue(name: &str, node: &Node, problems: &mut Problems) -> v1::Queue {
             pool: node.text("pool"),
             timeout_ms: node.ms("timeout"),
             batch: node.count("batch"),
+            task: task_options::options(node, WayIn::QueueWorker, problems),
         });
     }
     queue
@@ -195,20 +197,11 @@ fn schedule(name: &str, node: &Node, problems: &mut Problems) -> v1::NewSchedule
     problems.require_one(node, &["code"]);
     problems.require_one(node, &["cron", "every"]);
     let task = v1::NewTask {
-        code: node.text("code"),
         payload: node.text("payload").into(),
-        priority: choice(node, "priority", v1::Priority::Unspecified),
         timeout_ms: node.ms("timeout"),
-        delay_ms: node.ms("delay").unwrap_or(0),
         pool: node.text("pool"),
-        expires_ms: node.ms("expires"),
-        label: node.text("label"),
-        key: node.text("key"),
-        ..Default::default()
+        ..task_options::task(node, WayIn::Schedule, problems)
     };
-    if task.expires_ms.is_some_and(|expires| expires <= task.delay_ms) {
-        problems.forbid(node, &["expires"], "must be longer than delay");
-    }
     let mut schedule = v1::NewSchedule {
         name: name.into(),
         task: Some(task),
@@ -266,6 +259,7 @@ fn route(name: &str, node: &Node, problems: &mut Problems) -> v1::RouteSettings 
         reply_content_type: node.text("reply_content_type"),
         event_format: choice(node, "event_format", v1::EventFormat::Unspecified),
         paused: false,
+        task: task_options::options(node, WayIn::Trigger, problems),
     };
     let default = match route.auth() {
         RouteAuth::Github => "x-hub-signature-256",
@@ -284,6 +278,9 @@ fn route(name: &str, node: &Node, problems: &mut Problems) -> v1::RouteSettings 
             &["pool", "timeout", "wait", "reply", "event_format"],
             "requires code",
         );
+        task_options::OF_ROUTE
+            .iter()
+            .for_each(|key| problems.forbid(node, &[key.0], "requires code"));
     }
     let content_type = route.reply_content_type.as_str().into();
     match node.optional("reply").map(|body| FixedReply { body: body.into(), content_type }.check())

@@ -8,17 +8,18 @@ use bessemer_model::limits::{
 use bessemer_model::message::shortened;
 use bessemer_model::rejection::{Named, Quotum, Timed};
 use bessemer_model::route::{FixedReply, Route, RouteAuth, RouteKey, RouteTarget};
-use bessemer_model::work::CodeRef;
+use bessemer_model::work::WayIn;
 use bessemer_model::{ClusterVersion, Millis, Outcome, ProjectId, Rejection};
 use bessemer_seam::kv::{KvRead, Table};
 
-use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
+use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
 use crate::paging::{Page, each};
 use crate::queue::{check_length, check_time};
 use crate::security::secrets;
 use crate::state::State;
 use crate::tables::route;
+use crate::task::submit::check_template;
 
 pub(crate) fn put(state: &mut State, project: &ProjectId, new: &Route) -> Result<Outcome, Refusal> {
     let key = check(state, project, new)?;
@@ -48,12 +49,11 @@ fn check(state: &State, project: &ProjectId, new: &Route) -> Result<Vec<u8>, Ref
         RouteTarget::Queue(queue) => {
             check_length(Named::QueueName, queue.as_str(), QUEUE_NAME_BYTES_MAX)?;
         }
-        RouteTarget::Code { code, pool, timeout, wait, reply, event_format: _ } => {
+        RouteTarget::Code { task, wait, reply, event_format: _ } => {
             reply.iter().try_for_each(FixedReply::check)?;
-            check_trigger_pool(pool)?;
-            check_trigger_timeout(*timeout, &state.quota(&project))?;
+            check_template(state, &project, task, WayIn::Trigger)?;
             check_time(Timed::Wait, *wait, Millis::ZERO, INVOKE_WAIT_MAX)?;
-            state.code_meant(&project, &CodeRef::Name(code.clone()))?;
+            unknown::check_template(state, number, task)?;
         }
     }
     if let RouteAuth::Signature { secret, .. } = &new.auth {

@@ -3,10 +3,7 @@
 //! Invariant: text that is no id is the id of nothing, so it is missing like any other.
 
 use bessemer_model::limits::{PER_PAGE_DEFAULT, PER_PAGE_MAX};
-use bessemer_model::{
-    CodeName, MessageId, MessageRef, Millis, PoolName, QueueWorker, Quota, ReservationId, TaskId,
-    WorkerPatch,
-};
+use bessemer_model::{MessageId, MessageRef, Millis, PoolName, ReservationId, TaskId};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
@@ -57,22 +54,6 @@ pub(crate) fn pool(name: &str) -> PoolName {
 pub(crate) fn escaped(name: &str) -> PercentEncode<'_> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     utf8_percent_encode(name, RESERVED)
-}
-
-/// A queue's worker, as it is asked for.
-pub(crate) fn queue_worker(
-    code: String,
-    pool: Option<String>,
-    timeout_ms: Option<u64>,
-    batch: Option<u32>,
-    quota: &Quota,
-) -> WorkerPatch {
-    WorkerPatch::Set(QueueWorker {
-        code: CodeName::new(code),
-        pool: self::pool(&pool.unwrap_or_default()),
-        timeout: quota.trigger_timeout(timeout_ms.map(Millis)),
-        batch,
-    })
 }
 
 /// `Authorization: Bearer TOKEN`, or `OAuth TOKEN`, or `JWT TOKEN` as a Ruby client says it (ironworker-v2.md

@@ -18,10 +18,14 @@ pub struct Origin {
     /// The node had applied the upgrade to cluster version 6 when it prepared the request. Without
     /// it, version 6 rejects a `PutQueue` with `ClusterUpgraded`.
     pub is_for_version_6: bool,
+    pub outbox: Option<crate::work::outbox::OutboxRow>,
 }
 
 impl Origin {
     pub fn min_version(&self) -> ClusterVersion {
+        if self.outbox.is_some() {
+            return ClusterVersion::V7;
+        }
         if self.is_ironmq || self.is_for_version_6 {
             return ClusterVersion::V6;
         }

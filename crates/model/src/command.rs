@@ -6,7 +6,7 @@ use crate::cluster::{ClusterCommand, ClusterVersion};
 use crate::egress::EgressCommand;
 use crate::ids::{MessageId, ProjectId, QueueName, ReservationId, TokenId};
 use crate::limits::{GENERATED_KEY_PREFIX, KICK_COUNT_MAX, REDRIVE_COUNT_MAX, RESERVE_COUNT_MAX};
-use crate::permission::{needs_version_4, needs_version_5};
+use crate::permission::{needs_version_4, needs_version_5, needs_version_7};
 use crate::project::{Quota, QuotaPatch};
 use crate::queue::{Handle, Held, NewMessage, QueuePatch};
 use crate::queue_command::QueueCommand;
@@ -161,6 +161,23 @@ impl Command {
         match self {
             // The proposer checks that all members support the new version instead.
             Command::Cluster(ClusterCommand::Upgrade { .. }) => V::V1,
+            Command::PutQueue { queue: _, patch } if patch.needs_version_7() => V::V7,
+            Command::CreateToken { token }
+            | Command::Security(SecurityCommand::CreateOperator { token })
+                if needs_version_7(&token.allow) =>
+            {
+                V::V7
+            }
+            Command::Security(SecurityCommand::CreateAccessKey { key })
+                if needs_version_7(&key.token.allow) =>
+            {
+                V::V7
+            }
+            Command::Routing(RoutingCommand::PutRoute(route))
+                if route.task().is_some_and(|task| task.has_options()) =>
+            {
+                V::V7
+            }
             Command::PutQueue { queue: _, patch }
                 if patch.push.as_ref().is_some_and(|push| push.needs_version_6()) =>
             {

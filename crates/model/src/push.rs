@@ -3,6 +3,7 @@
 //! A *delivery* is one message for one subscriber, or for any one subscriber of a unicast queue. A
 //! node *leases* it for one *attempt*. All of it needs cluster version 2.
 
+use crate::work::NewTask;
 use std::sync::Arc;
 
 use crate::ids::{CodeName, MessageId, PoolName, QueueName, ReservationId, SubscriberId};
@@ -83,6 +84,10 @@ impl PushSettings {
             error_queue: None,
             keep_failed: false,
         }
+    }
+
+    pub fn named(&self, name: &str) -> Option<&Subscriber> {
+        self.subscribers.iter().map(|(_, subscriber)| subscriber).find(|it| *it.name == *name)
     }
 
     pub fn subscriber(&self, id: SubscriberId) -> Option<&Subscriber> {
@@ -223,8 +228,27 @@ pub fn check_header(name: &str, value: &str) -> Result<(), String> {
 pub enum Destination {
     /// Created as a pull queue if it is missing.
     Queue(QueueName),
-    /// The task inherits its timeout. `pool` may be `PoolName::inherited`.
-    Code { code: CodeName, pool: PoolName },
+    /// The task to create, without its payload. An inherited timeout is `Millis::INHERITED`.
+    Code(Box<NewTask>),
+}
+
+impl Destination {
+    /// A task that has no option but its pool, which may be `PoolName::inherited`.
+    pub fn code(code: CodeName, pool: PoolName) -> Destination {
+        Destination::Code(Box::new(NewTask { pool, ..NewTask::of(code) }))
+    }
+
+    pub fn task(&self) -> Option<&NewTask> {
+        match self {
+            Destination::Queue(_) => None,
+            Destination::Code(task) => Some(task),
+        }
+    }
+
+    /// Whether its task has any option but a pool.
+    pub fn needs_version_7(&self) -> bool {
+        self.task().is_some_and(|task| task.has_options() || task.timeout != Millis::INHERITED)
+    }
 }
 
 /// Changes to push settings; `None` leaves a setting as it is. Any patch makes a new queue a push

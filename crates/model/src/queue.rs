@@ -1,9 +1,10 @@
 //! Queues and messages as the user sees them.
 
+use crate::work::NewTask;
 use std::sync::Arc;
 
 use crate::alert::{Alert, AlertsPatch};
-use crate::ids::{CodeName, MessageId, OrderingKey, PoolName, QueueName, ReservationId};
+use crate::ids::{MessageId, OrderingKey, QueueName, ReservationId};
 use crate::limits::{
     BODY_BYTES_MAX, LONG_TIME_MAX, MAX_RESERVATIONS_DEFAULT, MESSAGE_EXPIRATION_DEFAULT,
     MESSAGE_EXPIRATION_MAX, MESSAGE_EXPIRATION_MIN, MESSAGE_TIMEOUT_DEFAULT, MESSAGE_TIMEOUT_MIN,
@@ -74,11 +75,8 @@ pub struct DeadLetter {
 /// acknowledged when the task is complete, and comes back when that ends otherwise.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QueueWorker {
-    pub code: CodeName,
-    /// Whose slots the tasks take.
-    pub pool: PoolName,
-    /// How long each may run: 1 s..=`Quota::run_time_ms_max`, or `Quota::inherited_timeout`.
-    pub timeout: Millis,
+    /// Without its payload. `NewTask::has_options` needs cluster version 7.
+    pub task: Box<NewTask>,
     /// A task takes up to so many messages, 1..=`WORKER_BATCH_MAX`, and gets them as an SQS event.
     /// Needs cluster version 3.
     pub batch: Option<u32>,
@@ -105,6 +103,13 @@ impl QueuePatch {
             Some(WorkerPatch::Set(worker)) => worker.batch,
             Some(WorkerPatch::Remove) | None => None,
         }
+    }
+
+    /// Whether its worker or one of its subscribers gives options to its tasks.
+    pub fn needs_version_7(&self) -> bool {
+        let subscribers = self.push.iter().flat_map(|push| push.given());
+        subscribers.flat_map(|subscriber| &subscriber.local).any(|to| to.needs_version_7())
+            || matches!(&self.worker, Some(WorkerPatch::Set(worker)) if worker.task.has_options())
     }
 
     /// Whether it uses a field that cluster version 2 added.

@@ -2,9 +2,10 @@
 //!
 //! Not here: authenticating and serving a request. Routes need cluster version 2.
 
+use crate::work::NewTask;
 use std::collections::BTreeSet;
 
-use crate::ids::{CodeName, PoolName, QueueName};
+use crate::ids::QueueName;
 use crate::limits::{ROUTE_PATH_BYTES_MAX, ROUTE_REPLY_BYTES_MAX};
 use crate::message::shortened;
 use crate::rejection::Rejection;
@@ -54,9 +55,8 @@ pub enum RouteTarget {
     Queue(QueueName),
     /// The response is the task's result, or 202 after `wait`.
     Code {
-        code: CodeName,
-        pool: PoolName,
-        timeout: Millis,
+        /// Without its payload. `NewTask::has_options` needs cluster version 7.
+        task: Box<NewTask>,
         wait: Millis,
         /// Replaces the 202. Needs cluster version 3.
         reply: Option<FixedReply>,
@@ -119,6 +119,13 @@ impl Route {
     pub fn event_format(&self) -> Option<EventFormat> {
         match &self.target {
             RouteTarget::Code { event_format, .. } => *event_format,
+            RouteTarget::Queue(_) => None,
+        }
+    }
+
+    pub fn task(&self) -> Option<&NewTask> {
+        match &self.target {
+            RouteTarget::Code { task, .. } => Some(task),
             RouteTarget::Queue(_) => None,
         }
     }

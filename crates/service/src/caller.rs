@@ -29,6 +29,8 @@ pub struct Caller {
     pub credential: Credential,
     /// The trace context in the request's headers.
     pub trace: Option<TraceContext>,
+    /// The row of an outbox that it is sending.
+    pub outbox: Option<Arc<bessemer_model::work::outbox::OutboxRow>>,
 }
 
 /// The secret of the project or operator token that a caller sent, which no node stores.
@@ -71,6 +73,7 @@ impl Caller {
             is_ironmq: false,
             credential,
             trace: None,
+            outbox: None,
         }
     }
 
@@ -106,9 +109,11 @@ impl Caller {
     /// Whether its token is too powerful for a URL: it has a role, or can change what a project
     /// runs or keeps.
     pub fn is_broad(&self) -> bool {
-        use ScopedAction::{Deploy, Erase, Manage, Work};
+        use ScopedAction::{Deploy, Erase, Manage, ManageFunctions, Work};
         self.permissions().is_none_or(|allow| {
-            allow.iter().any(|one| matches!(one.action, Deploy | Manage | Erase | Work))
+            allow
+                .iter()
+                .any(|one| matches!(one.action, Deploy | Manage | ManageFunctions | Erase | Work))
         })
     }
 
@@ -286,7 +291,17 @@ impl fmt::Display for Denial {
     }
 }
 
+/// Errors name `manage` also where `manage-functions` is enough, as the API's reference does.
+fn named(required: &Permission) -> Permission {
+    let action = match required.action {
+        ScopedAction::ManageFunctions => ScopedAction::Manage,
+        action => action,
+    };
+    Permission { action, ..required.clone() }
+}
+
 fn described(required: &Permission, subject: Option<&str>) -> String {
+    let required = named(required);
     match subject {
         Some(subject) => format!("{}:NAME for {subject}", required.action.name()),
         None => required.to_string(),
@@ -295,12 +310,12 @@ fn described(required: &Permission, subject: Option<&str>) -> String {
 
 /// The flag that grants a permission, quoted so that a name cannot become a shell command.
 fn allow_flag(required: &Permission) -> String {
-    format!("--allow '{}'", required.to_string().replace('\'', r"'\''"))
+    format!("--allow '{}'", named(required).to_string().replace('\'', r"'\''"))
 }
 
 fn token_remedy(required: &Permission) -> String {
     let preset = match required.action {
-        ScopedAction::Reference | ScopedAction::Signal | ScopedAction::Manage => {
+        ScopedAction::Reference | ScopedAction::Signal | ScopedAction::ManageFunctions => {
             ", or use `--client`, which covers ordinary web code"
         }
         ScopedAction::Work => ", or use `--worker`",
@@ -319,7 +334,7 @@ fn task_remedy(required: &Permission) -> String {
         ScopedAction::Post => "Declare the queue in bessemer.app.toml, or add",
         _ => "Add",
     };
-    format!("{add} `{required}` to the setting `allow` of the calling function")
+    format!("{add} `{}` to the setting `allow` of the calling function", named(required))
 }
 
 #[cfg(test)]

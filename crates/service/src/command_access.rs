@@ -2,7 +2,9 @@
 //! whichever protocol, stream or transaction it came by.
 
 use bessemer_engine::read_work;
-use bessemer_model::ScopedAction::{Consume, Deploy, Erase, Invoke, Limit, Manage, Post, Signal};
+use bessemer_model::ScopedAction::{
+    Consume, Deploy, Erase, Invoke, Limit, Manage, ManageFunctions, Post, Signal,
+};
 use bessemer_model::notify::NotifyAction;
 use bessemer_model::permission::pool_resource;
 use bessemer_model::push::Destination;
@@ -49,10 +51,33 @@ impl Service {
         project: &ProjectId,
         command: &Command,
     ) -> Result<(), ServiceError> {
+        if let Some(writer) = caller.outbox.as_ref().and_then(|row| row.writer) {
+            Box::pin(self.may_name_writer(caller, project, writer)).await?;
+        }
         match command {
             Command::Work(command) => Box::pin(self.authorize_work(caller, project, command)).await,
             command => authorize_plain(caller, project, command),
         }
+    }
+
+    /// A child appears in its parent's lineage and stream. A writer that is gone has neither.
+    async fn may_name_writer(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        writer: TaskId,
+    ) -> Result<(), ServiceError> {
+        if caller.fence().is_some_and(|own| own.task == writer)
+            || may_do_all(caller, project, Invoke).is_ok()
+        {
+            return Ok(());
+        }
+        caller.check(Invoke, project, None, Freshness::Current)?;
+        self.catch_up_for(project, Freshness::Current).await?;
+        let found = self.look(project, |rows| read_work::task(rows, project, writer))?;
+        found.map_or(Ok(()), |task| {
+            caller.check_found(Invoke, project, task.code_name.as_str(), Freshness::Current)
+        })
     }
 
     async fn authorize_work(
@@ -64,7 +89,7 @@ impl Service {
         let may = |actions: &[ScopedAction], code: &CodeName| {
             actions.iter().try_for_each(|action| caller.may_do(*action, project, code.as_str()))
         };
-        let may_start = |task: &NewTask| may_invoke(caller, project, &task.code, &task.pool);
+        let may_start = |task: &NewTask| may_create(caller, project, task);
         // Whatever starts a code needs `invoke`. That alone allows nothing but new tasks.
         let (actions, subject): (&[ScopedAction], _) = match command {
             // `revise_code` has checked the code's name.
@@ -101,6 +126,10 @@ impl Service {
                 caller.check(Erase, project, None, Freshness::Current)?;
                 (&[Erase], Subject::Task(*task))
             }
+            WorkCommand::DeleteSchedule { schedule } => {
+                caller.check(Erase, project, None, Freshness::Current)?;
+                (&[Erase], Subject::Schedule(*schedule))
+            }
             WorkCommand::PauseCode { code, .. } | WorkCommand::DeleteCode { code } => {
                 (&[Deploy], Subject::Code(code))
             }
@@ -116,8 +145,7 @@ impl Service {
             }
             WorkCommand::SubmitTasks { tasks } => {
                 caller.check(Invoke, project, None, Freshness::Current)?;
-                tasks.iter().try_for_each(may_start)?;
-                return tasks.iter().try_for_each(|task| may_link(caller, project, task));
+                return tasks.iter().try_for_each(may_start);
             }
             // A status is about the tasks of every function, and a key is known only to its outbox.
             WorkCommand::ReportOutbox(report) => {
@@ -137,7 +165,7 @@ impl Service {
                 return caller.is_in(project);
             }
             WorkCommand::CancelTask { task } | WorkCommand::SetProgress { task, .. } => {
-                (&[Manage], Subject::Task(*task))
+                (&[ManageFunctions], Subject::Task(*task))
             }
             WorkCommand::AppendStream(append) => {
                 return caller.attempt_of(append.task).and_then(|_| caller.is_in(project));
@@ -151,25 +179,27 @@ impl Service {
                     return caller.attempt_of(step.task).and_then(|_| caller.is_in(project));
                 }
             },
-            WorkCommand::RetryTask { task, .. } => (&[Invoke, Manage], Subject::Task(*task)),
+            WorkCommand::RetryTask { task, .. } => {
+                (&[Invoke, ManageFunctions], Subject::Task(*task))
+            }
             WorkCommand::CreateSchedules { schedules } => {
-                caller.check(Manage, project, None, Freshness::Current)?;
+                caller.check(ManageFunctions, project, None, Freshness::Current)?;
                 return schedules.iter().try_for_each(|one| {
-                    may(&[Manage], &one.task.code).and_then(|()| may_start(&one.task))
+                    may(&[ManageFunctions], &one.task.code).and_then(|()| may_start(&one.task))
                 });
             }
             WorkCommand::UpdateSchedule { schedule, asked } => {
-                may(&[Manage], &asked.task.code)?;
+                may(&[ManageFunctions], &asked.task.code)?;
                 may_start(&asked.task)?;
-                (&[Manage], Subject::Schedule(*schedule))
+                (&[ManageFunctions], Subject::Schedule(*schedule))
             }
             WorkCommand::CancelSchedule { schedule }
             | WorkCommand::PauseSchedule { schedule, paused: true } => {
-                (&[Manage], Subject::Schedule(*schedule))
+                (&[ManageFunctions], Subject::Schedule(*schedule))
             }
             WorkCommand::PauseSchedule { schedule, paused: false }
             | WorkCommand::RunSchedule { schedule } => {
-                (&[Manage, Invoke], Subject::Schedule(*schedule))
+                (&[ManageFunctions, Invoke], Subject::Schedule(*schedule))
             }
             WorkCommand::SetShare { .. }
             | WorkCommand::PutPool { .. }
@@ -403,7 +433,7 @@ fn authorize_targets(
         caller.may_do(Post, project, target.as_str())?;
     }
     if let Some(WorkerPatch::Set(worker)) = &patch.worker {
-        may_invoke(caller, project, &worker.code, &worker.pool)?;
+        may_create(caller, project, &worker.task)?;
     }
     let errors = patch.push.iter().filter_map(|push| push.error_queue.as_ref());
     let alerted = patch.alerts.iter().flat_map(|alerts| alerts.given()).map(|rule| &rule.queue);
@@ -428,7 +458,7 @@ pub(crate) fn may_send(
 ) -> Result<(), ServiceError> {
     match to {
         Destination::Queue(queue) => caller.may_do(Post, project, queue.as_str()),
-        Destination::Code { code, pool } => may_invoke(caller, project, code, pool),
+        Destination::Code(task) => may_create(caller, project, task),
     }
 }
 
@@ -460,7 +490,7 @@ fn authorize_route(
     may_manage_routes(caller, project)?;
     match &route.target {
         RouteTarget::Queue(queue) => caller.may_do(Post, project, queue.as_str())?,
-        RouteTarget::Code { code, pool, .. } => may_invoke(caller, project, code, pool)?,
+        RouteTarget::Code { task, .. } => may_create(caller, project, task)?,
     }
     match &route.auth {
         RouteAuth::Token => Ok(()),
@@ -468,8 +498,16 @@ fn authorize_route(
     }
 }
 
-/// The one check for every request that creates tasks, or a setting that will.
-///
+/// The one check for every request that creates a task, or a setting that will.
+pub(crate) fn may_create(
+    caller: &Caller,
+    project: &ProjectId,
+    task: &NewTask,
+) -> Result<(), ServiceError> {
+    may_invoke(caller, project, &task.code, &task.pool)?;
+    may_link(caller, project, task)
+}
+
 /// The pool decides which machines get the code's package and secrets, so any but the default one
 /// needs a permission of its own. An inherited pool was authorized when it was deployed.
 pub(crate) fn may_invoke(

@@ -20,13 +20,23 @@ pub(crate) fn visible<K: Clone, T>(
     if caller.permissions().is_none() {
         return list(page);
     }
+    matching(page, list, |entry| key(entry).0, |entry| caller.sees(key(entry).1))
+}
+
+/// The same for the entries that are `wanted`.
+pub(crate) fn matching<K: Clone, T>(
+    page: &Page<K>,
+    list: impl Fn(&Page<K>) -> Result<Vec<T>, Fault>,
+    position: impl Fn(&T) -> K,
+    wanted: impl Fn(&T) -> bool,
+) -> Result<Vec<T>, Fault> {
     let mut batch = Page { after: page.after.clone(), skip: 0, count: BATCH_COUNT };
     let (mut found, mut skip) = (Vec::new(), page.skip);
     loop {
         let entries = list(&batch)?;
         let is_last = entries.len() < BATCH_COUNT;
-        batch.after = entries.last().map(|last| key(last).0);
-        for entry in entries.into_iter().filter(|entry| caller.sees(key(entry).1)) {
+        batch.after = entries.last().map(&position);
+        for entry in entries.into_iter().filter(&wanted) {
             match skip.checked_sub(1) {
                 Some(left) => skip = left,
                 None if found.len() < page.count => found.push(entry),

@@ -399,10 +399,10 @@ pub(crate) fn project_missing(project: &ProjectId) -> ServiceError {
 fn origin(caller: &Caller, command: &Command, changes: &[Change]) -> Option<Box<Origin>> {
     let is_ironmq = caller.is_ironmq
         && matches!(command, Command::PutQueue { .. } | Command::PostMessages { .. });
-    let attempt = caller.fence();
-    (!changes.is_empty() || attempt.is_some() || is_ironmq).then(|| {
+    let (attempt, outbox) = (caller.fence(), caller.outbox.as_deref().cloned());
+    (!changes.is_empty() || attempt.is_some() || is_ironmq || outbox.is_some()).then(|| {
         let audit = audit::events(caller, changes, "ok");
-        Box::new(Origin { attempt, audit, is_ironmq, is_for_version_6: true })
+        Box::new(Origin { attempt, audit, is_ironmq, is_for_version_6: true, outbox })
     })
 }
 

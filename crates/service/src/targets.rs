@@ -4,6 +4,7 @@
 //! Not here: loops within a project, which the engine rejects atomically. The search here reads
 //! this node's state, so it can miss a loop that two concurrent requests create.
 
+use bessemer_model::work::NewTask;
 use std::collections::BTreeSet;
 
 use bessemer_engine::read;
@@ -23,6 +24,28 @@ use crate::service::{Freshness, Service};
 
 /// A queue of any project.
 type QueueRef = (ProjectId, QueueName);
+
+/// What the subscriber's URL has `named`, with the options that the request has put into `local`.
+fn with_options(
+    named: Option<Destination>,
+    subscriber: &Subscriber,
+) -> Result<Option<Destination>, Rejection> {
+    match (named, subscriber.local.as_ref().and_then(Destination::task)) {
+        (named, None) => Ok(named),
+        (Some(Destination::Code(named)), Some(given)) => {
+            let pool = if named.pool.is_inherited() { given.pool.clone() } else { named.pool };
+            Ok(Some(Destination::Code(Box::new(NewTask {
+                code: named.code,
+                pool,
+                ..given.clone()
+            }))))
+        }
+        (_, Some(_)) => Err(Rejection::setting(format!(
+            "Subscriber {:?} has a task, so its URL must be ironworker:///CODE",
+            shortened(&subscriber.name)
+        ))),
+    }
+}
 
 impl Service {
     /// `propose` for a command that may contain `PutQueue`. It fills in `Subscriber::local`.
@@ -71,7 +94,8 @@ impl Service {
                 return Err(Rejection::setting(why).into());
             }
             for subscriber in given {
-                subscriber.local = self.resolve(project, subscriber).await?;
+                let named = self.resolve(project, subscriber).await?;
+                subscriber.local = with_options(named, subscriber)?;
             }
         }
         let subscribers = patch.push.iter().flat_map(|push| push.given());
@@ -106,7 +130,8 @@ impl Service {
             _ if subscriber.signing_secret.is_some() => {
                 return Err(invalid(
                     &"It has a signing_secret, but its URL is in this cluster, so there is no HTTP \
-                      request to sign. Set it through /v1 or the CLI without signing_secret",
+                      request to sign. Remove it with an empty signing_secret in /v1, or with \
+                      `bessemer queue subscriber add --replace`",
                 ));
             }
             Target::Local(destination) => return Ok(Some(destination)),

@@ -82,7 +82,7 @@ pub mod operation_options {
         Signal = 14,
         /// Save a step, start a wait, emit or back off. Needs the token of the task's current attempt.
         Checkpoint = 15,
-        /// Delete finished tasks. Needs the owner role, or the permission `erase`.
+        /// Delete finished tasks and schedules. Needs the owner role, or the permission `erase`.
         Erase = 16,
         /// Change the settings of a single key. Needs the member role, or the permission `limit`.
         Limit = 17,
@@ -325,7 +325,8 @@ pub struct CreateTokenRequest {
     #[prost(string, tag = "5")]
     pub idempotency_key: ::prost::alloc::string::String,
     /// Makes a scoped token, which has these permissions and no role: up to 64 of `ACTION:PATTERN`,
-    /// such as `post:orders-*`. The actions are post, consume, invoke, read, deploy and manage.
+    /// such as `post:orders-*`. The actions include post, consume, invoke, read, deploy, manage, and
+    /// manage-functions, which is manage without queues and needs cluster version 7.
     #[prost(string, repeated, tag = "6")]
     pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -890,7 +891,8 @@ pub struct ApplicationResource {
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// 1 to 511 bytes. A subscriber is named `QUEUE/NAME`, and a route `METHOD PATH`. The pause of a
-    /// queue or a schedule that left the manifest is named `KIND NAME`.
+    /// queue or a schedule that left the manifest is named `KIND NAME`. The pause `code NAME` records
+    /// that triggers were paused because no worker had that function.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
 }
@@ -1286,7 +1288,8 @@ pub enum AttentionKind {
     /// isolation, egress, pushes or backups. Only operators get the values and nodes in `detail`.
     NodesDiffer = 14,
     /// `count` tasks of the function `subject` wait, some in a pool in which no worker has it. Suspended
-    /// and delayed tasks count too if the workers of its application no longer have the function.
+    /// and delayed tasks, and active schedules, count too if the workers of its application no longer
+    /// have the function.
     NoWorker = 15,
     /// `count` tasks of the code package `subject` failed or timed out in the last 24 hours, and have
     /// not been retried. ListTasks finds them with `not_retried`. `task`, `error` and `age_ms` are
@@ -2148,6 +2151,223 @@ pub mod cluster_service_client {
         }
     }
 }
+/// A schedule, a group, a route or a trigger refuses the options that have no meaning for it, and the
+/// error gives the reason.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewTask {
+    /// Name of the code package to run. Required, unless the request names it elsewhere.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 1 MiB. In a schedule, up to 64
+    /// KiB.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub payload: ::prost::bytes::Bytes,
+    /// Tasks with a higher priority start first. Default: the code package's priority.
+    #[prost(enumeration = "Priority", tag = "3")]
+    pub priority: i32,
+    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`. Default: the code package's, or
+    /// else the quota.
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Delay before the task may start, up to 366 days. Default 0.
+    #[prost(uint64, tag = "5")]
+    pub delay_ms: u64,
+    /// Runner pool, 1 to 64 bytes. Default: the code package's, or `default`.
+    #[prost(string, tag = "6")]
+    pub pool: ::prost::alloc::string::String,
+    /// Label for filtering task lists, up to 255 bytes.
+    #[prost(string, tag = "7")]
+    pub label: ::prost::alloc::string::String,
+    /// W3C trace context of this task. Default: the request's `traceparent` header or metadata.
+    #[prost(string, tag = "8")]
+    pub traceparent: ::prost::alloc::string::String,
+    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
+    #[prost(string, tag = "9")]
+    pub tracestate: ::prost::alloc::string::String,
+    /// While a task of the same code package with this value is unfinished, including its retries,
+    /// that task is returned instead of a new one. Up to 255 bytes.
+    #[prost(string, tag = "10")]
+    pub unique: ::prost::alloc::string::String,
+    /// With `unique`: the existing task gets this payload, delay and other settings. If it has been
+    /// assigned to a runner, one successor is created, which starts after it.
+    #[prost(bool, tag = "11")]
+    pub replace: bool,
+    /// With `replace`: the task is not postponed beyond this time after its creation, from `delay_ms`
+    /// to 366 days. Default: 10 times `delay_ms`, and at least 5 minutes.
+    #[prost(uint64, optional, tag = "12")]
+    pub delay_max_ms: ::core::option::Option<u64>,
+    /// The task is cancelled unless it is assigned to a runner within this time of the submit or the
+    /// scheduled run. Must exceed `delay_ms`, by at most 366 days. Retries do not expire. Default:
+    /// never.
+    #[prost(uint64, optional, tag = "13")]
+    pub expires_ms: ::core::option::Option<u64>,
+    /// A name by which ReferenceService finds this task and its retries, up to 255 bytes.
+    #[prost(string, tag = "14")]
+    pub reference: ::prost::alloc::string::String,
+    /// If a retained task of the same code package was submitted with this value, it is returned
+    /// instead of a new one, even if it has ended. Up to 255 bytes.
+    #[prost(string, tag = "15")]
+    pub once: ::prost::alloc::string::String,
+    /// Id of a running task of the same code package. The new task is its retry, and starts after it
+    /// has ended. If it has a retry, that is returned. Any token but that task's own needs `manage`.
+    #[prost(string, tag = "16")]
+    pub retry_of: ::prost::alloc::string::String,
+    /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
+    /// take turns with other keys. Up to 255 bytes. Default: see `inherited_key`.
+    #[prost(string, tag = "50")]
+    pub key: ::prost::alloc::string::String,
+    /// If the code package does not exist, the task waits up to 7 days for it, and then takes its
+    /// settings. At most 100 unknown names may have tasks.
+    #[prost(bool, tag = "130")]
+    pub accept_unknown: bool,
+    /// The key of a task without `key`. It counts for turns, listing and deletion, but no per-key
+    /// limit applies to it. Default: the key of the task whose token sends the request, unless
+    /// that is an outbox's row or a schedule.
+    #[prost(string, tag = "170")]
+    pub inherited_key: ::prost::alloc::string::String,
+    /// An id that the submitter chooses, for a task that it must name before the submit: `ea` and 22
+    /// random hexadecimal digits in lower case. Every operation then accepts it as the task's id. If the
+    /// submit is merged into a task, it names that one, which keeps 100 such ids.
+    #[prost(string, tag = "171")]
+    pub early_id: ::prost::alloc::string::String,
+    /// With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
+    /// number than the value has had cancels the older job and its children. A job with a lower number
+    /// is cancelled at once, and the same number returns the newest job. The highest number is
+    /// remembered as `once` is.
+    #[prost(uint64, optional, tag = "180")]
+    pub supersede: ::core::option::Option<u64>,
+    /// What each start counts as under the highest rate of the code package, instead of 1, up to
+    /// 1,000,000,000. That rate may be its own or that of a shared limit.
+    #[prost(uint32, optional, tag = "181")]
+    pub cost: ::core::option::Option<u32>,
+    /// The same for up to 4 shared limits, by their names.
+    #[prost(btree_map = "string, uint32", tag = "182")]
+    pub limit_costs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// The sender has checked the arguments against the function. If they do not fit on a worker, the
+    /// task then waits for another worker instead of failing.
+    #[prost(bool, tag = "183")]
+    pub checked_arguments: bool,
+}
+/// Changes to a schedule's task. Omitted fields are unchanged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskPatch {
+    /// Name of the code package to run.
+    #[prost(string, optional, tag = "1")]
+    pub code: ::core::option::Option<::prost::alloc::string::String>,
+    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 65,536 bytes.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub payload: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Tasks with a higher priority start first.
+    #[prost(enumeration = "Priority", tag = "3")]
+    pub priority: i32,
+    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`.
+    #[prost(uint64, optional, tag = "4")]
+    pub timeout_ms: ::core::option::Option<u64>,
+    /// Delay before each task may start, up to 366 days.
+    #[prost(uint64, optional, tag = "5")]
+    pub delay_ms: ::core::option::Option<u64>,
+    /// Runner pool, 1 to 64 bytes.
+    #[prost(string, optional, tag = "6")]
+    pub pool: ::core::option::Option<::prost::alloc::string::String>,
+    /// Label for filtering task lists, up to 255 bytes.
+    #[prost(string, optional, tag = "7")]
+    pub label: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time after which a task that has not started is cancelled.
+    #[prost(uint64, optional, tag = "8")]
+    pub expires_ms: ::core::option::Option<u64>,
+    /// Key for per-key limits, up to 255 bytes; empty for none.
+    #[prost(string, optional, tag = "50")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in NewTask; empty for none.
+    #[prost(string, optional, tag = "10")]
+    pub unique: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in NewTask.
+    #[prost(bool, optional, tag = "11")]
+    pub replace: ::core::option::Option<bool>,
+    /// As in NewTask.
+    #[prost(uint64, optional, tag = "12")]
+    pub delay_max_ms: ::core::option::Option<u64>,
+    /// As in NewTask; empty for none.
+    #[prost(string, optional, tag = "14")]
+    pub reference: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in NewTask; empty for none.
+    #[prost(string, optional, tag = "15")]
+    pub once: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in NewTask.
+    #[prost(bool, optional, tag = "130")]
+    pub accept_unknown: ::core::option::Option<bool>,
+    /// As in NewTask; empty for none.
+    #[prost(string, optional, tag = "170")]
+    pub inherited_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in NewTask.
+    #[prost(uint64, optional, tag = "180")]
+    pub supersede: ::core::option::Option<u64>,
+    /// As in NewTask.
+    #[prost(uint32, optional, tag = "181")]
+    pub cost: ::core::option::Option<u32>,
+    /// As in NewTask. It replaces all earlier entries.
+    #[prost(btree_map = "string, uint32", tag = "182")]
+    pub limit_costs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// As in NewTask. Default: false if `code` or `payload` changes.
+    #[prost(bool, optional, tag = "183")]
+    pub checked_arguments: ::core::option::Option<bool>,
+}
+/// What a request does not show about the outbox row that it sends. The request's own idempotency key
+/// is the row's, and starts with `bessemer-outbox:`. Needs cluster version 7.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OutboxRow {
+    /// When the row was written, in microseconds since the Unix epoch. Delays and expiries count from
+    /// then. A task with `replace` does not overwrite the payload of one that was written later.
+    #[prost(uint64, tag = "1")]
+    pub written_at_us: u64,
+    /// Id of the task that wrote the row. The new tasks are its children. Any token but that task's own
+    /// needs `invoke` for its code package.
+    #[prost(string, tag = "2")]
+    pub writer: ::prost::alloc::string::String,
+    /// The idempotency key that the application gave to the submit. It acts as it would without an
+    /// outbox.
+    #[prost(string, tag = "3")]
+    pub caller_key: ::prost::alloc::string::String,
+}
+/// Tasks with a higher priority start first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Priority {
+    Unspecified = 0,
+    Low = 1,
+    Medium = 2,
+    High = 3,
+}
+impl Priority {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PRIORITY_UNSPECIFIED",
+            Self::Low => "PRIORITY_LOW",
+            Self::Medium => "PRIORITY_MEDIUM",
+            Self::High => "PRIORITY_HIGH",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PRIORITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "PRIORITY_LOW" => Some(Self::Low),
+            "PRIORITY_MEDIUM" => Some(Self::Medium),
+            "PRIORITY_HIGH" => Some(Self::High),
+            _ => None,
+        }
+    }
+}
 /// The settings of a revision. At least one of `command`, `file_name`, `handler` and `image` is
 /// required. `command` and `file_name` are mutually exclusive.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2312,7 +2532,7 @@ pub struct CodeSettings {
     pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The next step of a chain. Exactly one of `queue` and `code` is required.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskDestination {
     /// The queue that gets a message. It is created if it is missing.
     #[prost(string, tag = "1")]
@@ -2323,6 +2543,10 @@ pub struct TaskDestination {
     /// With `code`: the runner pool. Default: the code package's, or `default`.
     #[prost(string, tag = "3")]
     pub pool: ::prost::alloc::string::String,
+    /// The task with any of its options, and without a payload. `code` and `pool` override its own. A
+    /// response has it only if it has further options, which need cluster version 7.
+    #[prost(message, optional, tag = "4")]
+    pub task: ::core::option::Option<NewTask>,
 }
 /// A code package with the settings of its newest revision.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2781,39 +3005,6 @@ pub struct CodeKey {
     /// were given is listed separately.
     #[prost(bool, tag = "170")]
     pub is_inherited: bool,
-}
-/// Tasks with a higher priority start first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Priority {
-    Unspecified = 0,
-    Low = 1,
-    Medium = 2,
-    High = 3,
-}
-impl Priority {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "PRIORITY_UNSPECIFIED",
-            Self::Low => "PRIORITY_LOW",
-            Self::Medium => "PRIORITY_MEDIUM",
-            Self::High => "PRIORITY_HIGH",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "PRIORITY_UNSPECIFIED" => Some(Self::Unspecified),
-            "PRIORITY_LOW" => Some(Self::Low),
-            "PRIORITY_MEDIUM" => Some(Self::Medium),
-            "PRIORITY_HIGH" => Some(Self::High),
-            _ => None,
-        }
-    }
 }
 /// Which revision of its code package a task runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3316,6 +3507,10 @@ pub struct Subscriber {
     /// manifest no longer has the subscriber. At least one subscriber must not be paused.
     #[prost(bool, tag = "9")]
     pub paused: bool,
+    /// With `ironworker:///CODE`: each task with any of its options, and without a payload. The code
+    /// package and pool in `url` override its own. Needs cluster version 7.
+    #[prost(message, optional, tag = "10")]
+    pub task: ::core::option::Option<NewTask>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscribers {
@@ -3683,7 +3878,8 @@ pub struct QueuePatch {
     /// expire unless this is set.
     #[prost(uint64, optional, tag = "2")]
     pub message_expiration_ms: ::core::option::Option<u64>,
-    /// Cannot be changed later. A new queue is `multicast` if `push` is given, and otherwise `pull`.
+    /// A new queue is `multicast` if `push` is given, and otherwise `pull`. It can be changed only while
+    /// the queue has default settings and messages, and all that it has received still wait.
     #[prost(enumeration = "QueueType", tag = "7")]
     pub r#type: i32,
     /// Settings of a push queue.
@@ -3692,7 +3888,7 @@ pub struct QueuePatch {
     /// Replaces all alerts.
     #[prost(message, optional, tag = "9")]
     pub replace_alerts: ::core::option::Option<AlertRules>,
-    /// Every message needs an ordering key. Cannot be changed later.
+    /// Every message needs an ordering key. It can be changed only when `type` can.
     #[prost(bool, optional, tag = "10")]
     pub fifo: ::core::option::Option<bool>,
     /// A message without a deduplication id gets the SHA-256 of its body. Only for a FIFO queue.
@@ -3743,7 +3939,7 @@ pub mod queue_patch {
         #[prost(bool, tag = "4")]
         DeadLetterRemoved(bool),
     }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum WorkerChange {
         /// Runs a task for each message. In JSON, null removes the setting.
         #[prost(message, tag = "5")]
@@ -3797,7 +3993,7 @@ pub struct DeadLetter {
 /// Runs a task for each message as soon as a slot is free, with the body as its payload. If the task
 /// completes, the message is acknowledged. Otherwise it becomes available again after a delay, and
 /// the run counts as one reservation.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueWorker {
     /// Name of the code package to run.
     #[prost(string, tag = "1")]
@@ -3812,6 +4008,10 @@ pub struct QueueWorker {
     /// Each task takes up to so many ready messages, 1 to 100, and gets them as an SQS event.
     #[prost(uint32, optional, tag = "4")]
     pub batch: ::core::option::Option<u32>,
+    /// Each task with any of its options, and without a payload. `code`, `pool` and `timeout_ms`
+    /// override its own. A response has it only if it has further options, which need cluster version 7.
+    #[prost(message, optional, tag = "5")]
+    pub task: ::core::option::Option<NewTask>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queue {
@@ -6507,6 +6707,9 @@ pub struct RunnerInfo {
     /// A worker's registered functions, by name. Present only if the request names this worker.
     #[prost(string, repeated, tag = "164")]
     pub functions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The entry of its application's `registrations` that has a worker's settings, if it reports one.
+    #[prost(string, tag = "165")]
+    pub registration: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRunnerAddressesRequest {}
@@ -7253,109 +7456,6 @@ impl StepState {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct NewTask {
-    /// Name of the code package to run.
-    #[prost(string, tag = "1")]
-    pub code: ::prost::alloc::string::String,
-    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 1 MiB. In a schedule, up to 64
-    /// KiB.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub payload: ::prost::bytes::Bytes,
-    /// Tasks with a higher priority start first. Default: the code package's priority.
-    #[prost(enumeration = "Priority", tag = "3")]
-    pub priority: i32,
-    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`. Default: the code package's, or
-    /// else the quota.
-    #[prost(uint64, optional, tag = "4")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// Delay before the task may start, up to 366 days. Default 0.
-    #[prost(uint64, tag = "5")]
-    pub delay_ms: u64,
-    /// Runner pool, 1 to 64 bytes. Default: the code package's, or `default`.
-    #[prost(string, tag = "6")]
-    pub pool: ::prost::alloc::string::String,
-    /// Label for filtering task lists, up to 255 bytes.
-    #[prost(string, tag = "7")]
-    pub label: ::prost::alloc::string::String,
-    /// W3C trace context of this task. Default: the request's `traceparent` header or metadata. Not
-    /// allowed in a schedule.
-    #[prost(string, tag = "8")]
-    pub traceparent: ::prost::alloc::string::String,
-    /// W3C vendor data of `traceparent`. Members beyond 512 bytes are dropped.
-    #[prost(string, tag = "9")]
-    pub tracestate: ::prost::alloc::string::String,
-    /// While a task of the same code package with this value is unfinished, including its retries,
-    /// that task is returned instead of a new one. Up to 255 bytes. Not allowed in a schedule or a
-    /// group.
-    #[prost(string, tag = "10")]
-    pub unique: ::prost::alloc::string::String,
-    /// With `unique`: the existing task gets this payload, delay and other settings. If it has been
-    /// assigned to a runner, one successor is created, which starts after it.
-    #[prost(bool, tag = "11")]
-    pub replace: bool,
-    /// With `replace`: the task is not postponed beyond this time after its creation, from `delay_ms`
-    /// to 366 days. Default: 10 times `delay_ms`, and at least 5 minutes.
-    #[prost(uint64, optional, tag = "12")]
-    pub delay_max_ms: ::core::option::Option<u64>,
-    /// The task is cancelled unless it is assigned to a runner within this time of the submit or the
-    /// scheduled run. Must exceed `delay_ms`, by at most 366 days. Retries do not expire. Default:
-    /// never.
-    #[prost(uint64, optional, tag = "13")]
-    pub expires_ms: ::core::option::Option<u64>,
-    /// A name by which ReferenceService finds this task and its retries, up to 255 bytes. Not allowed
-    /// in a schedule or a group.
-    #[prost(string, tag = "14")]
-    pub reference: ::prost::alloc::string::String,
-    /// If a retained task of the same code package was submitted with this value, it is returned
-    /// instead of a new one, even if it has ended. Up to 255 bytes. Not allowed in a schedule or a
-    /// group.
-    #[prost(string, tag = "15")]
-    pub once: ::prost::alloc::string::String,
-    /// Id of a running task of the same code package. The new task is its retry, and starts after it
-    /// has ended. If it has a retry, that is returned. Any token but that task's own needs `manage`.
-    #[prost(string, tag = "16")]
-    pub retry_of: ::prost::alloc::string::String,
-    /// Tasks with the same key, such as a customer id, share their code package's per-key limits and
-    /// take turns with other keys. Up to 255 bytes. Default: see `inherited_key`.
-    #[prost(string, tag = "50")]
-    pub key: ::prost::alloc::string::String,
-    /// If the code package does not exist, the task waits up to 7 days for it, and then takes its
-    /// settings. At most 100 unknown names may have tasks. Not allowed in a schedule.
-    #[prost(bool, tag = "130")]
-    pub accept_unknown: bool,
-    /// The key of a task without `key`. It counts for turns, listing and deletion, but no per-key
-    /// limit applies to it. Default: the key of the task whose token sends the request, unless
-    /// that is an outbox's row. Not allowed in a schedule.
-    #[prost(string, tag = "170")]
-    pub inherited_key: ::prost::alloc::string::String,
-    /// An id that the submitter chooses, for a task that it must name before the submit: `ea` and 22
-    /// random hexadecimal digits in lower case. Every operation then accepts it as the task's id. If the
-    /// submit is merged into a task, it names that one, which keeps 100 such ids. Not allowed in a
-    /// schedule or a group.
-    #[prost(string, tag = "171")]
-    pub early_id: ::prost::alloc::string::String,
-    /// With `unique`: a number that grows with each newer job, such as the id of an upload. A higher
-    /// number than the value has had cancels the older job and its children. A job with a lower number
-    /// is cancelled at once, and the same number returns the newest job. The highest number is
-    /// remembered as `once` is.
-    #[prost(uint64, optional, tag = "180")]
-    pub supersede: ::core::option::Option<u64>,
-    /// What each start counts as under the highest rate of the code package, instead of 1, up to
-    /// 1,000,000,000. That rate may be its own or that of a shared limit.
-    #[prost(uint32, optional, tag = "181")]
-    pub cost: ::core::option::Option<u32>,
-    /// The same for up to 4 shared limits, by their names.
-    #[prost(btree_map = "string, uint32", tag = "182")]
-    pub limit_costs: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        u32,
-    >,
-    /// The sender has checked the arguments against the function. If they do not fit on a worker, the
-    /// task then waits for another worker instead of failing.
-    #[prost(bool, tag = "183")]
-    pub checked_arguments: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitTasksRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -7364,6 +7464,9 @@ pub struct SubmitTasksRequest {
     pub tasks: ::prost::alloc::vec::Vec<NewTask>,
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Set by an outbox for the row that it sends.
+    #[prost(message, optional, tag = "4")]
+    pub outbox: ::core::option::Option<OutboxRow>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubmitTasksResponse {
@@ -7690,7 +7793,7 @@ pub struct TaskResult {
 }
 /// Over HTTP, the request body is the payload. The response is 200 with the result as its body, 502
 /// if the task did not complete, or 202 with a `Location` if it has not ended.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InvokeCodeRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -7729,6 +7832,11 @@ pub struct InvokeCodeRequest {
     /// If the code package does not exist, the task waits for it as a submitted task does.
     #[prost(bool, tag = "170")]
     pub accept_unknown: bool,
+    /// The task with any of its options, and without a payload; over HTTP, as JSON. The other fields
+    /// override its own. With `unique`, `once` or `retry_of`, the result may be that of an existing
+    /// task, so a scoped token also needs `read`.
+    #[prost(message, optional, tag = "171")]
+    pub task: ::core::option::Option<NewTask>,
 }
 /// Over HTTP, the responses are those of InvokeCode.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9340,6 +9448,9 @@ pub struct OutboxSubmit {
     /// 1 to 1,000 tasks.
     #[prost(message, repeated, tag = "2")]
     pub tasks: ::prost::alloc::vec::Vec<NewTask>,
+    /// As in SubmitTasks.
+    #[prost(message, optional, tag = "3")]
+    pub outbox: ::core::option::Option<OutboxRow>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SendOutboxRowsResponse {
@@ -10532,7 +10643,7 @@ pub struct DeleteReferenceRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteReferenceResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RouteSettings {
     /// GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, or ANY for all of them.
     #[prost(string, tag = "1")]
@@ -10584,8 +10695,13 @@ pub struct RouteSettings {
     /// It matches no request. A release sets this when its manifest no longer has the route.
     #[prost(bool, tag = "15")]
     pub paused: bool,
+    /// Each request's task with any of its options, and without a payload. `code`, `pool` and
+    /// `timeout_ms` override its own. A response has it only if it has further options, which need
+    /// cluster version 7.
+    #[prost(message, optional, tag = "16")]
+    pub task: ::core::option::Option<NewTask>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HttpRoute {
     #[prost(message, optional, tag = "1")]
     pub settings: ::core::option::Option<RouteSettings>,
@@ -10595,7 +10711,7 @@ pub struct HttpRoute {
 }
 /// A scoped token needs `manage:*`, the permission to invoke or post to the target, and `deploy` for
 /// the secret.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutRouteRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -10786,6 +10902,10 @@ pub struct WorkerFunctions {
     /// The git commit of that version, if it is known.
     #[prost(string, tag = "162")]
     pub git_commit: ::prost::alloc::string::String,
+    /// The entry of the application's `registrations` that has this worker's settings. It is ignored
+    /// below cluster version 7.
+    #[prost(string, tag = "163")]
+    pub registration: ::prost::alloc::string::String,
     /// Those of `names` whose code in this worker takes batches.
     #[prost(string, repeated, tag = "245")]
     pub batch_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -11962,6 +12082,9 @@ pub struct ListSchedulesRequest {
     /// Reads the responding node's state without asking the leader. It may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
+    /// Returns only schedules whose tasks have this key.
+    #[prost(string, tag = "5")]
+    pub key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSchedulesResponse {
@@ -12012,6 +12135,17 @@ pub struct CancelScheduleRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelScheduleResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub schedule: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub idempotency_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PatchScheduleRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -12044,8 +12178,8 @@ pub struct PatchScheduleRequest {
     /// What to do with runs missed during an outage.
     #[prost(enumeration = "CatchUp", tag = "11")]
     pub catch_up: i32,
-    /// Fields to remove: `end_at_ms`, `runs_max`, `priority`, `pool`, `timeout_ms`, `expires_ms`, or
-    /// `repeat` to run only once more.
+    /// Fields to remove: `end_at_ms`, `runs_max`, an option of the task such as `pool` or `timeout_ms`,
+    /// or `repeat` to run only once more.
     #[prost(string, repeated, tag = "12")]
     pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
@@ -12053,37 +12187,6 @@ pub struct PatchScheduleRequest {
     /// A new name.
     #[prost(string, tag = "14")]
     pub name: ::prost::alloc::string::String,
-}
-/// Changes to a schedule's task. Omitted fields are unchanged.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TaskPatch {
-    /// Name of the code package to run.
-    #[prost(string, optional, tag = "1")]
-    pub code: ::core::option::Option<::prost::alloc::string::String>,
-    /// Input that the task reads from the file `$PAYLOAD_FILE`, up to 65,536 bytes.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub payload: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Tasks with a higher priority start first.
-    #[prost(enumeration = "Priority", tag = "3")]
-    pub priority: i32,
-    /// Maximum run time, from 1,000 to the quota `run_time_ms_max`.
-    #[prost(uint64, optional, tag = "4")]
-    pub timeout_ms: ::core::option::Option<u64>,
-    /// Delay before each task may start, up to 366 days.
-    #[prost(uint64, optional, tag = "5")]
-    pub delay_ms: ::core::option::Option<u64>,
-    /// Runner pool, 1 to 64 bytes.
-    #[prost(string, optional, tag = "6")]
-    pub pool: ::core::option::Option<::prost::alloc::string::String>,
-    /// Label for filtering task lists, up to 255 bytes.
-    #[prost(string, optional, tag = "7")]
-    pub label: ::core::option::Option<::prost::alloc::string::String>,
-    /// Time after which a task that has not started is cancelled.
-    #[prost(uint64, optional, tag = "8")]
-    pub expires_ms: ::core::option::Option<u64>,
-    /// Key for per-key limits, up to 255 bytes; empty for none.
-    #[prost(string, optional, tag = "50")]
-    pub key: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Runs that become due are skipped and not made up for; a one-time run is deferred until the
 /// schedule is resumed. Existing tasks continue.
@@ -12122,7 +12225,7 @@ pub struct RunScheduleRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RunScheduleResponse {
-    /// Id of the new task.
+    /// Id of the new task, or of the one that has its `unique` value.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -12505,6 +12608,33 @@ pub mod schedule_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("bessemer.v1.ScheduleService", "CancelSchedule"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a schedule with its payload, whether or not it has ended. Its tasks continue.
+        pub async fn delete_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/bessemer.v1.ScheduleService/DeleteSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("bessemer.v1.ScheduleService", "DeleteSchedule"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -13547,7 +13677,7 @@ pub mod stream_service_client {
         }
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskGroup {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -13619,7 +13749,7 @@ pub struct TaskGroup {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewTaskGroupMember {
-    /// `unique` is not allowed.
+    /// A group owns its members, so `unique`, `once` and `retry_of` are not allowed.
     #[prost(message, optional, tag = "1")]
     pub task: ::core::option::Option<NewTask>,
     /// Up to 255 bytes. Adding a name again returns the existing member. Without a name, a member that
@@ -13662,11 +13792,15 @@ pub struct CreateTaskGroupRequest {
     /// `accept_unknown` does.
     #[prost(bool, tag = "170")]
     pub then_accept_unknown: bool,
-    /// The callback's key, as a task's `inherited_key`, and with the same default.
+    /// The callback's key, as a task's `inherited_key`, and with the same default. If all members have
+    /// the same key, the callback inherits that one instead.
     #[prost(string, tag = "171")]
     pub then_inherited_key: ::prost::alloc::string::String,
+    /// Set by an outbox for the row that it sends.
+    #[prost(message, optional, tag = "172")]
+    pub outbox: ::core::option::Option<OutboxRow>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateTaskGroupResponse {
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<TaskGroup>,
@@ -13692,6 +13826,9 @@ pub struct AddTaskGroupMembersRequest {
     pub seal: bool,
     #[prost(string, tag = "5")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Set by an outbox for the row that it sends.
+    #[prost(message, optional, tag = "6")]
+    pub outbox: ::core::option::Option<OutboxRow>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddTaskGroupMembersResponse {
@@ -13733,7 +13870,7 @@ pub struct RetryTaskGroupRequest {
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RetryTaskGroupResponse {
     /// The new group.
     #[prost(message, optional, tag = "1")]

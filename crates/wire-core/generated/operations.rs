@@ -1515,6 +1515,15 @@ impl Operation for CancelScheduleRequest {
 impl Unary for CancelScheduleRequest {}
 impl Routed for CancelScheduleRequest {}
 
+impl Operation for DeleteScheduleRequest {
+    type Response = DeleteScheduleResponse;
+    const SPEC: Spec = Spec { name: "delete_schedule", rpc: "/bessemer.v1.ScheduleService/DeleteSchedule", route: Some(Route { method: "DELETE", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Erase, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 7, any_version: false, streams_requests: false, streams_responses: false };
+    fn target(&self) -> Target<'_> { Target { project: &self.project, name: &self.schedule } }
+    fn idempotency_key(&mut self) -> Option<&mut String> { Some(&mut self.idempotency_key) }
+}
+impl Unary for DeleteScheduleRequest {}
+impl Routed for DeleteScheduleRequest {}
+
 impl Operation for PatchScheduleRequest {
     type Response = UpdateScheduleResponse;
     const SPEC: Spec = Spec { name: "patch_schedule", rpc: "/bessemer.v1.ScheduleService/PatchSchedule", route: Some(Route { method: "PATCH", path: "/v1/projects/{project}/schedules/{schedule}", status: 200 }), action: Action::Manage, resource: Resource::Schedule, admission: Admission::Command, cluster_version: 0, any_version: false, streams_requests: false, streams_responses: false };
@@ -1893,6 +1902,7 @@ object!(crate::v1::AddTaskGroupMembersRequest, self:
     2 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
     3 Field::new("seal"), &self.seal, &mut self.seal;
     4 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    5 Field::new("outbox"), &self.outbox, &mut self.outbox;
 );
 object!(crate::v1::AddTaskGroupMembersResponse, self:
     0 Field::new("ids"), &self.ids, &mut self.ids;
@@ -2368,6 +2378,7 @@ object!(crate::v1::CreateTaskGroupRequest, self:
     8 Field { omit_empty: true, ..Field::new("callback_on_success") }, &self.callback_on_success, &mut self.callback_on_success;
     9 Field { omit_empty: true, ..Field::new("then_accept_unknown") }, &self.then_accept_unknown, &mut self.then_accept_unknown;
     10 Field { omit_empty: true, ..Field::new("then_inherited_key") }, &self.then_inherited_key, &mut self.then_inherited_key;
+    11 Field::new("outbox"), &self.outbox, &mut self.outbox;
 );
 object!(crate::v1::CreateTaskGroupResponse, self:
     0 Field::new("group"), &self.group, &mut self.group;
@@ -2470,6 +2481,12 @@ object!(crate::v1::DeleteRouteRequest, self:
     3 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::DeleteRouteResponse);
+object!(crate::v1::DeleteScheduleRequest, self:
+    0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
+    1 Field { place: Place::Path, ..Field::new("schedule") }, &self.schedule, &mut self.schedule;
+    2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+);
+object!(crate::v1::DeleteScheduleResponse);
 object!(crate::v1::DeleteSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { place: Place::Path, ..Field::new("secret") }, &self.secret, &mut self.secret;
@@ -2857,7 +2874,8 @@ object!(crate::v1::HttpRoute, self:
     12 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     13 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
     14 Field { omit_empty: true, ..Field::new("paused") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
-    15 Field::new("url_path"), &self.url_path, &mut self.url_path;
+    15 Field::new("task"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
+    16 Field::new("url_path"), &self.url_path, &mut self.url_path;
 );
 object!(crate::v1::Invocation, self:
     0 Field::new("id"), &self.id, &mut self.id;
@@ -2880,6 +2898,7 @@ object!(crate::v1::InvokeCodeRequest, self:
     10 Field { place: Place::Query, ..Field::new("tracestate") }, &self.tracestate, &mut self.tracestate;
     11 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
     12 Field { place: Place::Query, omit_empty: true, ..Field::new("accept_unknown") }, &self.accept_unknown, &mut self.accept_unknown;
+    13 Field { place: Place::Query, ..Field::new("task") }, &self.task, &mut self.task;
 );
 object!(crate::v1::JoinRequest, self:
     0 Field { required: true, ..Field::new("node") }, &self.node, &mut self.node;
@@ -3236,6 +3255,7 @@ object!(crate::v1::ListSchedulesRequest, self:
     1 Field { place: Place::Query, ..Field::new("previous") }, &self.previous, &mut self.previous;
     2 Field { place: Place::Query, ..Field::new("per_page") }, &self.per_page, &mut self.per_page;
     3 Field { place: Place::Query, ..Field::new("stale") }, &self.stale, &mut self.stale;
+    4 Field { place: Place::Query, omit_empty: true, ..Field::new("key") }, &self.key, &mut self.key;
 );
 object!(crate::v1::ListSchedulesResponse, self:
     0 Field::new("schedules"), &self.schedules, &mut self.schedules;
@@ -3522,7 +3542,7 @@ object!(crate::v1::NewSchedule, self:
     9 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
 );
 object!(crate::v1::NewTask, self:
-    0 Field { required: true, ..Field::new("code") }, &self.code, &mut self.code;
+    0 Field::new("code"), &self.code, &mut self.code;
     1 Field { base64_key: Some("payload_base64"), ..Field::new("payload") }, &self.payload, &mut self.payload;
     2 Field { words: Priority::WORDS, ..Field::new("priority") }, &self.priority, &mut self.priority;
     3 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
@@ -3548,7 +3568,7 @@ object!(crate::v1::NewTask, self:
     23 Field { omit_empty: true, ..Field::new("checked_arguments") }, &self.checked_arguments, &mut self.checked_arguments;
 );
 object!(crate::v1::NewTaskGroupMember, self:
-    0 Field { required: true, ..Field::new("code") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
+    0 Field::new("code"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.task.get_or_insert_default().get_mut(0);
     1 Field { base64_key: Some("payload_base64"), ..Field::new("payload") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(1)), self.task.get_or_insert_default().get_mut(1);
     2 Field { words: Priority::WORDS, ..Field::new("priority") }, self.task.as_ref().map_or(ABSENT, |inner| inner.get(2)), self.task.get_or_insert_default().get_mut(2);
     3 Field::new("timeout_ms"), self.task.as_ref().map_or(ABSENT, |inner| inner.get(3)), self.task.get_or_insert_default().get_mut(3);
@@ -3614,6 +3634,11 @@ object!(crate::v1::NotificationSettings, self:
     5 Field::new("signing_key"), &self.signing_key, &mut self.signing_key;
     6 Field::new("routing_key"), &self.routing_key, &mut self.routing_key;
 );
+object!(crate::v1::OutboxRow, self:
+    0 Field { required: true, ..Field::new("written_at_us") }, &self.written_at_us, &mut self.written_at_us;
+    1 Field { omit_empty: true, ..Field::new("writer") }, &self.writer, &mut self.writer;
+    2 Field { omit_empty: true, ..Field::new("caller_key") }, &self.caller_key, &mut self.caller_key;
+);
 object!(crate::v1::OutboxStatus, self:
     0 Field::new("name"), &self.name, &mut self.name;
     1 Field::new("waiting"), &self.waiting, &mut self.waiting;
@@ -3625,6 +3650,7 @@ object!(crate::v1::OutboxStatus, self:
 object!(crate::v1::OutboxSubmit, self:
     0 Field { required: true, ..Field::new("key") }, &self.key, &mut self.key;
     1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
+    2 Field::new("outbox"), &self.outbox, &mut self.outbox;
 );
 object!(crate::v1::PatchScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -3638,7 +3664,7 @@ object!(crate::v1::PatchScheduleRequest, self:
     8 Field::new("runs_max"), &self.runs_max, &mut self.runs_max;
     9 Field { words: Overlap::WORDS, ..Field::new("overlap") }, &self.overlap, &mut self.overlap;
     10 Field { words: CatchUp::WORDS, ..Field::new("catch_up") }, &self.catch_up, &mut self.catch_up;
-    11 Field { items_max: 16, ..Field::new("clear") }, &self.clear, &mut self.clear;
+    11 Field { items_max: 32, ..Field::new("clear") }, &self.clear, &mut self.clear;
     12 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
     13 Field { omit_empty: true, ..Field::new("name") }, &self.name, &mut self.name;
 );
@@ -3921,7 +3947,8 @@ object!(crate::v1::PutRouteRequest, self:
     13 Field { omit_empty: true, ..Field::new("reply_content_type") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(12)), self.settings.get_or_insert_default().get_mut(12);
     14 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(13)), self.settings.get_or_insert_default().get_mut(13);
     15 Field { omit_empty: true, ..Field::new("paused") }, self.settings.as_ref().map_or(ABSENT, |inner| inner.get(14)), self.settings.get_or_insert_default().get_mut(14);
-    16 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    16 Field::new("task"), self.settings.as_ref().map_or(ABSENT, |inner| inner.get(15)), self.settings.get_or_insert_default().get_mut(15);
+    17 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
 );
 object!(crate::v1::PutSecretRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4040,6 +4067,7 @@ object!(crate::v1::QueueWorker, self:
     1 Field::new("pool"), &self.pool, &mut self.pool;
     2 Field::new("timeout_ms"), &self.timeout_ms, &mut self.timeout_ms;
     3 Field::new("batch"), &self.batch, &mut self.batch;
+    4 Field::new("task"), &self.task, &mut self.task;
 );
 object!(crate::v1::Quota, self:
     0 Field::new("bytes_max"), &self.bytes_max, &mut self.bytes_max;
@@ -4397,6 +4425,7 @@ object!(crate::v1::RouteSettings, self:
     12 Field { omit_empty: true, ..Field::new("reply_content_type") }, &self.reply_content_type, &mut self.reply_content_type;
     13 Field { words: EventFormat::WORDS, omit_empty: true, ..Field::new("event_format") }, &self.event_format, &mut self.event_format;
     14 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
+    15 Field::new("task"), &self.task, &mut self.task;
 );
 object!(crate::v1::RunScheduleRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4436,6 +4465,7 @@ object!(crate::v1::RunnerInfo, self:
     19 Field { omit_empty: true, ..Field::new("threads") }, &self.threads, &mut self.threads;
     20 Field { omit_empty: true, ..Field::new("function_count") }, &self.function_count, &mut self.function_count;
     21 Field { omit_empty: true, ..Field::new("functions") }, &self.functions, &mut self.functions;
+    22 Field { omit_empty: true, ..Field::new("registration") }, &self.registration, &mut self.registration;
 );
 object!(crate::v1::SaveStepRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
@@ -4693,6 +4723,7 @@ object!(crate::v1::SubmitTasksRequest, self:
     0 Field { place: Place::Path, ..Field::new("project") }, &self.project, &mut self.project;
     1 Field { items_max: 1000, required: true, ..Field::new("tasks") }, &self.tasks, &mut self.tasks;
     2 Field { place: Place::Elsewhere, ..Field::new("idempotency_key") }, &self.idempotency_key, &mut self.idempotency_key;
+    3 Field::new("outbox"), &self.outbox, &mut self.outbox;
 );
 object!(crate::v1::SubmitTasksResponse, self:
     0 Field::new("ids"), &self.ids, &mut self.ids;
@@ -4708,6 +4739,7 @@ object!(crate::v1::Subscriber, self:
     6 Field::new("delivered_on_202"), &self.delivered_on_202, &mut self.delivered_on_202;
     7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, &self.webhook_id, &mut self.webhook_id;
     8 Field { omit_empty: true, ..Field::new("paused") }, &self.paused, &mut self.paused;
+    9 Field::new("task"), &self.task, &mut self.task;
 );
 object!(crate::v1::SubscriberState, self:
     0 Field { required: true, ..Field::new("name") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(0)), self.subscriber.get_or_insert_default().get_mut(0);
@@ -4719,13 +4751,14 @@ object!(crate::v1::SubscriberState, self:
     6 Field::new("delivered_on_202"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(6)), self.subscriber.get_or_insert_default().get_mut(6);
     7 Field { words: WebhookId::WORDS, ..Field::new("webhook_id") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(7)), self.subscriber.get_or_insert_default().get_mut(7);
     8 Field { omit_empty: true, ..Field::new("paused") }, self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(8)), self.subscriber.get_or_insert_default().get_mut(8);
-    9 Field::new("waiting"), &self.waiting, &mut self.waiting;
-    10 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
-    11 Field::new("delivered"), &self.delivered, &mut self.delivered;
-    12 Field::new("failures"), &self.failures, &mut self.failures;
-    13 Field::new("throttled"), &self.throttled, &mut self.throttled;
-    14 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
-    15 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
+    9 Field::new("task"), self.subscriber.as_ref().map_or(ABSENT, |inner| inner.get(9)), self.subscriber.get_or_insert_default().get_mut(9);
+    10 Field::new("waiting"), &self.waiting, &mut self.waiting;
+    11 Field::new("in_flight"), &self.in_flight, &mut self.in_flight;
+    12 Field::new("delivered"), &self.delivered, &mut self.delivered;
+    13 Field::new("failures"), &self.failures, &mut self.failures;
+    14 Field::new("throttled"), &self.throttled, &mut self.throttled;
+    15 Field::new("paused_until_ms"), &self.paused_until_ms, &mut self.paused_until_ms;
+    16 Field::new("last_failure"), &self.last_failure, &mut self.last_failure;
 );
 object!(crate::v1::Subscribers, self:
     0 Field { items_max: 100, ..Field::new("subscribers") }, &self.subscribers, &mut self.subscribers;
@@ -4804,6 +4837,7 @@ object!(crate::v1::TaskDestination, self:
     0 Field { omit_empty: true, ..Field::new("queue") }, &self.queue, &mut self.queue;
     1 Field { omit_empty: true, ..Field::new("code") }, &self.code, &mut self.code;
     2 Field { omit_empty: true, ..Field::new("pool") }, &self.pool, &mut self.pool;
+    3 Field::new("task"), &self.task, &mut self.task;
 );
 object!(crate::v1::TaskError, self:
     0 Field { key: "type", ..Field::new("kind") }, &self.kind, &mut self.kind;
@@ -4873,6 +4907,17 @@ object!(crate::v1::TaskPatch, self:
     6 Field::new("label"), &self.label, &mut self.label;
     7 Field::new("expires_ms"), &self.expires_ms, &mut self.expires_ms;
     8 Field::new("key"), &self.key, &mut self.key;
+    9 Field::new("unique"), &self.unique, &mut self.unique;
+    10 Field::new("replace"), &self.replace, &mut self.replace;
+    11 Field::new("delay_max_ms"), &self.delay_max_ms, &mut self.delay_max_ms;
+    12 Field::new("reference"), &self.reference, &mut self.reference;
+    13 Field::new("once"), &self.once, &mut self.once;
+    14 Field::new("accept_unknown"), &self.accept_unknown, &mut self.accept_unknown;
+    15 Field::new("inherited_key"), &self.inherited_key, &mut self.inherited_key;
+    16 Field::new("supersede"), &self.supersede, &mut self.supersede;
+    17 Field::new("cost"), &self.cost, &mut self.cost;
+    18 Field { omit_empty: true, ..Field::new("limit_costs") }, &self.limit_costs, &mut self.limit_costs;
+    19 Field::new("checked_arguments"), &self.checked_arguments, &mut self.checked_arguments;
 );
 object!(crate::v1::TaskResult, self:
     0 Field { base64_key: Some("body_base64"), ..Field::new("body") }, &self.body, &mut self.body;
@@ -5320,6 +5365,7 @@ pub const SPECS: &[Spec] = &[
     GetScheduleRequest::SPEC,
     UpdateScheduleRequest::SPEC,
     CancelScheduleRequest::SPEC,
+    DeleteScheduleRequest::SPEC,
     PatchScheduleRequest::SPEC,
     PauseScheduleRequest::SPEC,
     ResumeScheduleRequest::SPEC,
@@ -5531,6 +5577,7 @@ macro_rules! with_operations {
             GetScheduleRequest,
             UpdateScheduleRequest,
             CancelScheduleRequest,
+            DeleteScheduleRequest,
             PatchScheduleRequest,
             PauseScheduleRequest,
             ResumeScheduleRequest,

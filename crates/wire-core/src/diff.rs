@@ -74,6 +74,14 @@ fn flatten(prefix: &str, object: &Value, all: &mut BTreeMap<String, String>) {
             ("revision", _) => {
                 all.entry(key).or_insert_with(|| "\"pinned\"".into());
             }
+            // Beside `code`, it adds only the options that have no field of their own.
+            ("task", Value::Object(task)) if object.get("code").is_some() => {
+                let is_option = |(field, value): &(&String, &Value)| {
+                    *field != "code" && **value != "" && **value != 0
+                };
+                let options = task.iter().filter(is_option).map(|(a, b)| (a.clone(), b.clone()));
+                flatten(prefix, &options.collect(), all);
+            }
             ("limits" | "task", _) => flatten(prefix, value, all),
             ("env" | "headers", Value::Object(map)) => {
                 all.extend(map.iter().map(|(name, it)| (format!("{key}.{name}"), it.to_string())));

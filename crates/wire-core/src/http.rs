@@ -4,7 +4,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::json::{Json, Side};
+use crate::json::{self, Json, Side};
 use crate::operation::Routed;
 use crate::reflect::{Field, Object, Place, Slot, View, number_of, word_of};
 
@@ -47,6 +47,9 @@ fn text(view: View<'_>, field: &Field) -> String {
             let items = (0..).map_while(|index| list.item(index));
             items.map(|item| text(item.view(), field)).collect::<Vec<_>>().join(",")
         }
+        View::Object(object) => {
+            serde_json::to_string(&Json::new(object, Side::Request)).expect("keys are text")
+        }
         _ => unreachable!("the generator refuses other types in a URL"),
     }
 }
@@ -83,6 +86,8 @@ fn set(slot: Slot<'_>, field: &Field, text: &str) -> Result<(), String> {
         Slot::List(list) => {
             text.split(',').try_for_each(|item| set(list.add().slot(), field, item))?;
         }
+        Slot::Object(object) => json::read(text, object, Side::Request)
+            .map_err(|error| format!("{} is not a valid JSON object: {error}", field.key))?,
         _ => unreachable!("the generator refuses other types in a URL"),
     }
     Ok(())

@@ -108,7 +108,7 @@ pub const OF_ORDERING: [&str; 10] = [
 ];
 
 /// What a hundred runs show of task limits, unique tasks, retries, task groups and durable steps.
-pub const OF_FLOW: [&str; 72] = [
+pub const OF_FLOW: [&str; 74] = [
     "keys took turns across functions",
     "native tasks placed",
     "shared slots filled",
@@ -175,6 +175,8 @@ pub const OF_FLOW: [&str; 72] = [
     "waits ended by children",
     "waits timed out",
     "late jobs superseded",
+    "late outbox rows superseded",
+    "unique runs of a schedule",
     "running jobs superseded",
     "suspended jobs superseded",
     "descendants superseded",

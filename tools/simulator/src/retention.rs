@@ -82,9 +82,11 @@ async fn fill_storage(workload: &Workload, rng: &mut Rng) -> Option<()> {
 fn put_route(rng: &mut Rng, code: CodeName) -> Command {
     let key = RouteKey { path: (*rng.pick(&["/{a}", "/{b}"])).into(), method: "GET".into() };
     let target = RouteTarget::Code {
-        code,
-        pool: crate::tasks::pool(),
-        timeout: Millis::from_secs(60),
+        task: Box::new(NewTask {
+            pool: crate::tasks::pool(),
+            timeout: Millis::from_secs(60),
+            ..NewTask::of(code)
+        }),
         wait: Millis::ZERO,
         reply: None,
         event_format: *rng.pick(&[None, Some(EventFormat::HttpApi)]),

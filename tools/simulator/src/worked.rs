@@ -2,6 +2,7 @@
 //!
 //! Not here: running the tasks (`workers.rs`), judging. What a message holds is an errand, as of a task.
 
+use bessemer_model::work::NewTask;
 use std::collections::BTreeMap;
 
 use bessemer_engine::read::MessageView;
@@ -53,7 +54,10 @@ pub async fn set_up(workload: &Workload, rng: &mut Rng) {
 
 fn worker(batch: Option<u32>) -> WorkerPatch {
     let (code, pool) = (tasks::code_name(CODE), tasks::pool());
-    WorkerPatch::Set(QueueWorker { code, pool, timeout: Millis::from_secs(30), batch })
+    WorkerPatch::Set(QueueWorker {
+        task: Box::new(NewTask { pool, timeout: Millis::from_secs(30), ..NewTask::of(code) }),
+        batch,
+    })
 }
 
 /// Tries once to change the batch size while tasks run.

@@ -67,7 +67,7 @@ pub fn documents(workspace: &Workspace) -> Result<Vec<Document>> {
 /// The input from which `sdk/generate`, which needs no Rust, writes the clients' settings.
 fn task_settings(workspace: &Workspace) -> Result<Document> {
     let (shown, rows) = ("sdk/generate/settings.json", printed("settings")?);
-    let text = format!("{{\"notice\":\"{NOTICE}\",\"settings\":{}}}\n", rows.trim_end());
+    let text = rows.replacen('{', &format!("{{\"notice\":\"{NOTICE}\","), 1);
     Ok(Document { path: workspace.root.join(shown), shown: shown.to_owned(), text })
 }
 

@@ -35,7 +35,7 @@ pub fn run(command: &ReferenceCommand) -> anyhow::Result<()> {
         ReferenceCommand::Man(args) => return man(args, Cli::command()),
         ReferenceCommand::Cli => cli_page::render(Cli::command()),
         ReferenceCommand::Configuration => config_page::render()?,
-        ReferenceCommand::Settings => settings_json(),
+        ReferenceCommand::Settings => format!("{{{}}}", settings_json()),
     };
     output::print(page.trim_end());
     Ok(())

@@ -603,7 +603,7 @@ fn put(args: CreateArgs) -> anyhow::Result<PutQueueRequest> {
         DeadLetterPatch { queue: args.dead_letter_queue, max_reservations: args.max_reservations };
     let (pool, timeout_ms) = (args.worker_pool.unwrap_or_default(), ms(args.worker_timeout_secs));
     let worker = args.worker.map(|code| {
-        WorkerChange::Worker(QueueWorker { code, pool, timeout_ms, batch: args.batch })
+        WorkerChange::Worker(QueueWorker { code, pool, timeout_ms, batch: args.batch, task: None })
     });
     let settings = QueuePatch {
         message_timeout_ms: ms(args.message_timeout_secs),

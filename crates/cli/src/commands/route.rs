@@ -1,15 +1,17 @@
 //! `bessemer route`: HTTP endpoints that run a code package or post to a queue.
 
+use super::task::options::RouteFlags;
 use bessemer_connection::access::Access;
+use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::http::url;
 use bessemer_connection::text::whole_number;
 use bessemer_wire_core::reflect::Word;
+use bessemer_wire_core::v1::NewTask;
 use bessemer_wire_core::v1::{
     DeleteRouteRequest, EventFormat, HttpRoute, ListRoutesRequest, PutRouteRequest, RouteAuth,
     RouteSettings,
 };
 
-use super::ms;
 use super::output::{dash_if_empty, row, show, table};
 use crate::cli::examples;
 
@@ -74,12 +76,8 @@ pub struct AddArgs {
     /// Content type of the reply. Default: JSON or plain text, according to the body.
     #[arg(long, value_name = "TYPE", requires = "reply")]
     reply_content_type: Option<String>,
-    /// Timeout of a task in seconds. Default: the function's.
-    #[arg(long, value_name = "SECS", value_parser = whole_number, conflicts_with = "queue")]
-    timeout_secs: Option<u64>,
-    /// Runner pool. Default: the function's, or default.
-    #[arg(long, conflicts_with = "queue")]
-    pool: Option<String>,
+    #[command(flatten)]
+    task: RouteFlags,
     /// Apply the rules of an API Gateway HTTP API, or of a Lambda function URL, to a handler's
     /// event and response.
     #[arg(long, value_name = "FORMAT", conflicts_with = "queue")]
@@ -110,7 +108,8 @@ pub async fn run(command: RouteCommand, access: &Access) -> anyhow::Result<()> {
     let url_of = |route: &HttpRoute| url(&target.addresses[0]) + &route.url_path;
     match command {
         RouteCommand::Add(args) => {
-            let request = PutRouteRequest { settings: Some(settings(*args)), ..Default::default() };
+            let request =
+                PutRouteRequest { settings: Some(settings(*args)?), ..Default::default() };
             let route = session.call(request).await?;
             show(json, &route, url_of(&route));
         }
@@ -137,7 +136,7 @@ pub async fn run(command: RouteCommand, access: &Access) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn settings(args: AddArgs) -> RouteSettings {
+fn settings(args: AddArgs) -> anyhow::Result<RouteSettings> {
     let auth = match args.auth {
         Auth::Token => RouteAuth::Token,
         Auth::Github => RouteAuth::Github,
@@ -150,14 +149,20 @@ fn settings(args: AddArgs) -> RouteSettings {
         Some(Format::HttpApi) => EventFormat::HttpApi,
         Some(Format::FunctionUrl) => EventFormat::FunctionUrl,
     };
-    RouteSettings {
+    if args.queue.is_some() && !args.task.is_empty() {
+        return Err(ended(Exit::Usage, "the options of a task cannot be used with --queue"));
+    }
+    let plain = NewTask { code: args.code.unwrap_or_default(), ..NewTask::default() };
+    let mut task = args.task.set_in(plain.clone())?;
+    Ok(RouteSettings {
         paused: false,
         method: args.key.method,
         path: args.key.path,
-        code: args.code.unwrap_or_default(),
+        code: task.code.clone(),
         queue: args.queue.unwrap_or_default(),
-        pool: args.pool.unwrap_or_default(),
-        timeout_ms: ms(args.timeout_secs),
+        pool: std::mem::take(&mut task.pool),
+        timeout_ms: task.timeout_ms.take(),
+        task: Some(task).filter(|task| *task != plain),
         wait_ms: args.wait_ms,
         reply: args.reply,
         reply_content_type: args.reply_content_type.unwrap_or_default(),
@@ -166,5 +171,5 @@ fn settings(args: AddArgs) -> RouteSettings {
         secret: args.secret.unwrap_or_default(),
         rate_per_s: args.rate,
         dedupe_header: args.dedupe_header.or(args.no_dedupe.then(String::new)),
-    }
+    })
 }

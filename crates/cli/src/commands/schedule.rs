@@ -1,5 +1,7 @@
 //! `bessemer schedule`: tasks at given times.
 
+use std::sync::LazyLock;
+
 use bessemer_connection::access::Access;
 use bessemer_connection::exit::{Exit, ended};
 use bessemer_connection::pages::{Page, Paging};
@@ -14,9 +16,9 @@ use bessemer_wire_core::v1::{
 };
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 
-use super::code::Priority;
 use super::ms;
 use super::output::{dash_if_empty, moment, or_dash, row, show, show_all, table};
+use super::task::options::{ScheduleFlags, field_named};
 use super::task::{self, payload};
 use crate::cli::examples;
 
@@ -57,7 +59,7 @@ pub enum ScheduleCommand {
         options: Box<Options>,
         /// Settings to remove. Without `repeat`, the next run is the last.
         #[arg(long, value_name = "SETTING", value_delimiter = ',')]
-        #[arg(value_parser = ["end-at", "times", "priority", "pool", "timeout", "expires", "repeat"])]
+        #[arg(value_parser = PossibleValuesParser::new(CLEARABLE.iter().map(String::as_str)))]
         clear: Vec<String>,
     },
     /// Skip the schedule's runs until it is resumed. Existing tasks continue.
@@ -139,24 +141,8 @@ pub struct Options {
     /// one.
     #[arg(long, value_parser = word::<CatchUp>())]
     catch_up: Option<CatchUp>,
-    /// Priority of the tasks. Default for a new schedule: the function's priority.
-    #[arg(long)]
-    priority: Option<Priority>,
-    /// Timeout of each run in seconds. Default for a new schedule: the function's.
-    #[arg(long, value_name = "SECS", value_parser = whole_number)]
-    timeout_secs: Option<u64>,
-    /// Cancel a run unless it starts within this many seconds. Default for a new schedule: never.
-    #[arg(long, value_name = "SECS", value_parser = whole_number)]
-    expires_secs: Option<u64>,
-    /// Runner pool of the tasks. Default for a new schedule: the function's, or default.
-    #[arg(long)]
-    pool: Option<String>,
-    /// Label to filter by in `task list`.
-    #[arg(long)]
-    label: Option<String>,
-    /// Key of the tasks, for the function's per-key limits. Empty for none.
-    #[arg(long)]
-    key: Option<String>,
+    #[command(flatten)]
+    task: ScheduleFlags,
 }
 
 pub async fn run(command: ScheduleCommand, access: &Access) -> anyhow::Result<()> {
@@ -170,7 +156,7 @@ pub async fn run(command: ScheduleCommand, access: &Access) -> anyhow::Result<()
             show(json, &new, new.ids.concat());
         }
         ScheduleCommand::Update { schedule, code, payload, options, clear } => {
-            let clear = clear.iter().map(|setting| field_of(setting).to_owned()).collect();
+            let clear = clear.iter().flat_map(|setting| fields_of(setting)).collect();
             let request = PatchScheduleRequest { schedule, clear, ..options.patch(code, payload)? };
             show(json, &session.call(request).await?, "updated");
         }
@@ -270,21 +256,10 @@ impl Options {
         if times.time_zone.is_some() && times.cron.is_none() {
             return Err(ended(Exit::Usage, "--time-zone requires --cron"));
         }
-        let task = NewTask {
-            code,
-            payload: payload(text)?.into(),
-            priority: Priority::number(self.priority),
-            timeout_ms: ms(self.timeout_secs),
-            delay_ms: 0,
-            expires_ms: ms(self.expires_secs),
-            pool: self.pool.unwrap_or_default(),
-            label: self.label.unwrap_or_default(),
-            key: self.key.unwrap_or_default(),
-            ..NewTask::default()
-        };
+        let task = NewTask { code, payload: payload(text)?.into(), ..NewTask::default() };
         Ok(NewSchedule {
             name: self.name.unwrap_or_default(),
-            task: Some(task),
+            task: Some(self.task.set_in(task)?),
             start_at_ms: times.start_at,
             every_ms: ms(times.every_secs),
             cron: times.cron,
@@ -304,17 +279,11 @@ impl Options {
         let task = TaskPatch {
             code,
             payload: text.as_deref().map(payload).transpose()?.map(Into::into),
-            priority: Priority::number(self.priority),
-            timeout_ms: ms(self.timeout_secs),
-            delay_ms: None,
-            expires_ms: ms(self.expires_secs),
-            pool: self.pool,
-            label: self.label,
-            key: self.key,
+            ..TaskPatch::default()
         };
         Ok(PatchScheduleRequest {
             name: self.name.unwrap_or_default(),
-            task: Some(task),
+            task: Some(self.task.set_in(task)?),
             start_at_ms: self.times.start_at,
             every_ms: ms(self.times.every_secs),
             cron: self.times.cron,
@@ -333,14 +302,19 @@ pub(super) fn word<T: Word + Send + Sync + 'static>() -> impl TypedValueParser<V
     PossibleValuesParser::new(T::WORDS).try_map(|word| T::from_word(&word))
 }
 
-/// The API's name for a value of `--clear`.
-fn field_of(setting: &str) -> &str {
+/// The values of `--clear`.
+static CLEARABLE: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let options = ScheduleFlags::options().map(|option| option.name().replace('_', "-"));
+    ["end-at", "times", "repeat"].map(String::from).into_iter().chain(options).collect()
+});
+
+/// The API's names for a value of `--clear`.
+fn fields_of(setting: &str) -> Vec<String> {
     match setting {
-        "end-at" => "end_at_ms",
-        "timeout" => "timeout_ms",
-        "expires" => "expires_ms",
-        "times" => "runs_max",
-        same => same,
+        "end-at" => vec!["end_at_ms".into()],
+        "times" => vec!["runs_max".into()],
+        "cost" => vec!["cost".into(), "limit_costs".into()],
+        other => vec![field_named(other).unwrap_or_else(|| other.into())],
     }
 }
 

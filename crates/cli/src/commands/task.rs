@@ -4,6 +4,7 @@ mod actions;
 mod cost;
 mod group;
 mod history;
+pub(super) mod options;
 mod reference;
 mod search;
 mod steps;
@@ -20,15 +21,12 @@ use bessemer_connection::exit::{Exit, code_of, ended};
 use bessemer_connection::session::Session;
 use bessemer_connection::tasks::Piece;
 use bessemer_connection::terminal::escaped;
-use bessemer_connection::text::whole_number;
 use bessemer_model::work::End;
 use bessemer_wire_core::reflect::Word;
 use bessemer_wire_core::v1::{
     ExplainTaskRequest, Explanation, GetTaskRequest, NewTask, RetryTaskResponse, Task, TaskState,
 };
 
-use super::code::Priority;
-use super::ms;
 use super::output::{row, show, show_all, table};
 use super::trace::TraceArgs;
 use crate::cli::examples;
@@ -179,60 +177,8 @@ pub struct SubmitArgs {
     /// Like --wait, but also wait for automatic retries, and exit with the status of the last one.
     #[arg(long)]
     wait_retries: bool,
-    /// Tasks with a higher priority start first. Default: the function's priority.
-    #[arg(long)]
-    priority: Option<Priority>,
-    /// Seconds until the task may start, at most 366 days. Default: 0.
-    #[arg(long, value_name = "SECS", value_parser = whole_number)]
-    delay_secs: Option<u64>,
-    /// Cancel the task unless it starts within this many seconds from now. Default: never.
-    #[arg(long, value_name = "SECS", value_parser = whole_number)]
-    expires_secs: Option<u64>,
-    /// Timeout in seconds, at most the project's quota (initially 24 hours). Default: the
-    /// function's, or that quota.
-    #[arg(long, value_name = "SECS", value_parser = whole_number)]
-    timeout_secs: Option<u64>,
-    /// Runner pool. Default: the function's, or default.
-    #[arg(long, alias = "cluster")]
-    pool: Option<String>,
-    /// Label to filter by in `task list`.
-    #[arg(long)]
-    label: Option<String>,
-    /// Tasks with the same key, such as a customer id, share the function's per-key limits and
-    /// take turns with other keys.
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    key: Option<String>,
-    /// If an unfinished task of the function has this value, use it instead of a new one.
-    #[arg(long, value_name = "VALUE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    unique: Option<String>,
-    /// Give the existing unique task this payload and delay (debounce). If it has started, one
-    /// successor runs after it.
-    #[arg(long, requires = "unique")]
-    replace: bool,
-    /// Seconds after the task's creation beyond which --replace does not postpone it. Default: 10
-    /// times the delay, and at least 300.
-    #[arg(long, value_name = "SECS", value_parser = whole_number, requires = "replace")]
-    delay_max_secs: Option<u64>,
-    /// With --unique: a number that grows with each newer job. A higher number than the value has
-    /// had cancels the older job and its children. With a lower one, this job is cancelled.
-    #[arg(long, value_name = "N", value_parser = whole_number, requires = "unique")]
-    #[arg(conflicts_with_all = ["replace", "once", "group"])]
-    supersede: Option<u64>,
-    /// What each start counts as under the function's highest rate, instead of 1. LIMIT=N sets it
-    /// for one shared limit. Repeatable.
-    #[arg(long, value_name = "[LIMIT=]N", value_parser = cost::parse)]
-    cost: Vec<cost::Cost>,
-    /// Name by which `bessemer task reference` finds the task and its retries.
-    #[arg(long, value_name = "NAME", conflicts_with = "group")]
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    reference: Option<String>,
-    /// If a retained task of the function has this value, use it, even if it has ended.
-    #[arg(long, value_name = "VALUE", conflicts_with_all = ["group", "replace"])]
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    once: Option<String>,
-    /// If the function does not exist yet, let the task wait up to 7 days for it.
-    #[arg(long)]
-    accept_unknown: bool,
+    #[command(flatten)]
+    options: options::SubmitFlags,
     #[command(flatten)]
     membership: group::Membership,
     #[command(flatten)]
@@ -245,34 +191,15 @@ pub async fn run(command: TaskCommand, access: &Access) -> anyhow::Result<()> {
     match command {
         TaskCommand::Submit(args) => {
             session.set_trace(args.trace.context()?);
-            let (cost, limit_costs) = cost::split(args.cost)?;
-            let task = NewTask {
-                code: args.code,
-                payload: payload(&args.payload)?.into(),
-                priority: Priority::number(args.priority),
-                timeout_ms: ms(args.timeout_secs),
-                delay_ms: ms(args.delay_secs).unwrap_or(0),
-                pool: args.pool.unwrap_or_default(),
-                label: args.label.unwrap_or_default(),
-                key: args.key.unwrap_or_default(),
-                unique: args.unique.unwrap_or_default(),
-                reference: args.reference.unwrap_or_default(),
-                once: args.once.unwrap_or_default(),
-                accept_unknown: args.accept_unknown,
-                expires_ms: ms(args.expires_secs),
-                replace: args.replace,
-                delay_max_ms: ms(args.delay_max_secs),
-                supersede: args.supersede,
-                cost,
-                limit_costs,
-                ..NewTask::default()
-            };
+            let (code, payload) = (args.code, payload(&args.payload)?.into());
+            let task = args.options.set_in(NewTask { code, payload, ..NewTask::default() })?;
+            let (has_number, replaces) = (task.supersede.is_some(), task.replace);
             let response = args.membership.submit(&mut session, task).await?;
             let (id, existed) = (response.ids.concat(), response.existed.contains(&true));
-            if existed && !json && args.supersede.is_some() {
+            if existed && !json && has_number {
                 eprintln!("no task was created: task {id} has the same number");
             } else if existed && !json {
-                let change = if args.replace { "was updated" } else { "is unchanged" };
+                let change = if replaces { "was updated" } else { "is unchanged" };
                 eprintln!("task {id} already exists, and {change}");
             }
             if args.follow || args.wait || args.wait_retries {

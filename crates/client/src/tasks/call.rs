@@ -16,8 +16,6 @@ pub struct Call<R> {
     task: latest::NewTask,
     /// The first mistake in the arguments or options. `submit` reports it.
     error: Option<String>,
-    /// The function's shared limits, if they are known.
-    limits: Option<Vec<&'static str>>,
     idempotency_key: String,
     result: PhantomData<fn() -> R>,
 }
@@ -27,14 +25,13 @@ impl<R> Call<R> {
         name: &str,
         payload: serde_json::Result<String>,
         is_checked: bool,
-        limits: Option<Vec<&'static str>>,
     ) -> Call<R> {
         let task = latest::NewTask::default().with_code(name).with_checked_arguments(is_checked);
         let (task, error) = match payload {
             Ok(payload) => (task.with_payload(payload), None),
             Err(error) => (task, Some(format!("The arguments of {name} are not JSON: {error}"))),
         };
-        Call { task, error, limits, idempotency_key: String::new(), result: PhantomData }
+        Call { task, error, idempotency_key: String::new(), result: PhantomData }
     }
 
     /// Starts the task no earlier than after `delay`, which is at most 366 days.
@@ -89,15 +86,8 @@ impl<R> Call<R> {
     }
 
     /// Works like [`cost`](Call::cost), for the rate of one shared limit. Call it once for each
-    /// limit. The submit fails if the task's definition does not name that limit, unless it is
-    /// [remote](super::Task::remote).
+    /// limit. It has no effect unless the function has that limit, in its definition or in the manifest.
     pub fn limit_cost(mut self, limit: &str, amount: u32) -> Call<R> {
-        if self.limits.as_ref().is_some_and(|limits| !limits.contains(&limit)) {
-            self.error.get_or_insert(format!(
-                "{} has no shared limit named {limit:?}. Add it with `Task::limits`",
-                self.task.code
-            ));
-        }
         self.task.limit_costs.insert(limit.to_owned(), amount);
         self
     }

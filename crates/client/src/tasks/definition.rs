@@ -163,7 +163,7 @@ impl<A: Serialize + DeserializeOwned, R, K> Task<A, R, K> {
     pub fn call(&self, arguments: A) -> Call<R> {
         let payload = self.payload(&arguments);
         let is_checked = !self.is_remote && payload.as_ref().is_ok_and(|json| self.accepts(json));
-        Call::new(self.name, payload, is_checked, (!self.is_remote).then(|| self.limit_names()))
+        Call::new(self.name, payload, is_checked)
     }
 
     /// Some values do not survive JSON, such as NaN. Their job would wait for a worker forever.

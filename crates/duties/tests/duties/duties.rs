@@ -94,7 +94,10 @@ impl World {
 
     fn work_in_batches(&self, queue: &str, batch: Option<u32>) {
         let (code, pool) = (CodeName::new("hello"), PoolName::new("default"));
-        let worker = QueueWorker { code, pool, timeout: Millis(1_000), batch };
+        let worker = QueueWorker {
+            task: Box::new(NewTask { pool, timeout: Millis(1_000), ..NewTask::of(code) }),
+            batch,
+        };
         let patch = QueuePatch { worker: Some(WorkerPatch::Set(worker)), ..QueuePatch::default() };
         let command = Command::PutQueue { queue: QueueName::new(queue), patch };
         let request = Request { project: self.project.clone(), retry: None, origin: None, command };

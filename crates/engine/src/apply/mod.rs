@@ -16,7 +16,7 @@ use crate::queue::release::Release;
 use crate::queue::reserve::{Holder, Wish};
 use crate::queue::touch::Touch;
 use crate::state::{Allowance, State};
-use crate::{egress, group, notify, project, push, queue, route, security, task_group};
+use crate::{egress, group, notify, outbox, project, push, queue, route, security, task_group};
 
 /// Applies one request: its outcome, or the rejection after which nothing has changed.
 pub fn apply_request(
@@ -25,7 +25,9 @@ pub fn apply_request(
 ) -> Result<Result<Outcome, Rejection>, Fault> {
     state.allowance = Allowance::FULL;
     state.budget = Default::default();
-    match run(state, request) {
+    let outcome = run(state, request);
+    state.outbox = None;
+    match outcome {
         Ok(outcome) => queue::alerts::evaluate(state).map(|()| Ok(outcome)),
         Err(Refusal::Rejected(rejection)) => Ok(Err(rejection)),
         Err(Refusal::Fault(fault)) => Err(fault),
@@ -37,7 +39,8 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
     request.check_version(state.core.cluster.version)?;
     let Request { project, retry, origin, command } = request;
     notify::guard(state, &project, &command)?;
-    let Origin { attempt, audit, is_ironmq, .. } = origin.map(|origin| *origin).unwrap_or_default();
+    let Origin { attempt, audit, is_ironmq, outbox: row, .. } =
+        origin.map(|origin| *origin).unwrap_or_default();
     (state.attempt, state.is_ironmq) = (attempt, is_ironmq);
     state.is_outbox_row = retry.as_ref().is_some_and(|retry| retry.is_of_outbox());
     if let Some(attempt) = attempt {
@@ -53,7 +56,10 @@ fn run(state: &mut State, request: Request) -> Result<Outcome, Refusal> {
             Key::New(retention) => retention,
         };
     }
-    let outcome = apply_command(state, &project, command)?;
+    let outcome = match row {
+        Some(row) => outbox::send(state, &project, (row, retry.as_ref()), command, apply_command)?,
+        None => apply_command(state, &project, command)?,
+    };
     task_group::callback::create_due(state)?;
     crate::limit::permits::propagate(state)?;
     if let Some(retry) = &retry {

@@ -119,6 +119,9 @@ fn fire(state: &mut State, timer: &Timer, until: Millis, budget: usize) -> Resul
         Timer::Key { code, key, .. } => limits::wake_key(state, *code, key)?,
         Timer::Keys { code, .. } => return limits::review_keys(state, timer, *code, budget),
         Timer::Adopt { code, .. } => return unknown::come_due(state, timer, *code, budget),
+        Timer::OwedHooks { code, .. } => {
+            return crate::task::owed_hooks::come_due(state, timer, *code, budget);
+        }
         Timer::FunctionHistory { project, code, .. } => {
             return history::expire_function(state, *project, *code, budget);
         }

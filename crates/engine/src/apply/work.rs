@@ -82,7 +82,7 @@ pub(crate) fn apply(
         }
         WorkCommand::SubmitTasks { tasks } => task::submit::apply(state, project, tasks)?,
         WorkCommand::SubmitWebhook { task, headers, env } => {
-            task::webhook::apply(state, project, *task, &headers, &env)?
+            task::submit::apply_webhook(state, project, *task, &headers, &env)?
         }
         WorkCommand::CancelTask { task } => return task::cancel::apply(state, project, task),
         WorkCommand::SetProgress { task, percent, message } => {
@@ -105,6 +105,9 @@ pub(crate) fn apply(
         }
         WorkCommand::CancelSchedule { schedule } => {
             return schedule::cancel::apply(state, project, schedule);
+        }
+        WorkCommand::DeleteSchedule { schedule } => {
+            return schedule::cancel::delete(state, project, schedule);
         }
         WorkCommand::UpdateSchedule { schedule, asked } => {
             return schedule::update::apply(state, project, schedule, *asked);

@@ -34,7 +34,7 @@ use crate::state::State;
 use crate::tables::closed::Closed;
 use crate::tables::code::{self, CodeRow, Registration, RevisionRow};
 use crate::tables::read;
-use crate::task::{backoff, chain};
+use crate::task::{backoff, chain, owed_hooks};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -129,7 +129,12 @@ fn moves_waiting(
     settings: &CodeSettings,
     upload: &Upload,
 ) -> Result<bool, Fault> {
+    // Workers run only their own code, so a waiting task needs the settings that go with it.
+    let is_release = settings.program.on_workers
+        && code.row.revision > 0
+        && state.is_at_least(ClusterVersion::V7);
     Ok(upload.moves_waiting
+        || is_release
         || settings.scheduling.runs_latest()
         || (code.row.moved.is_some() && newest(state, code)?.settings.scheduling.runs_latest()))
 }
@@ -285,6 +290,7 @@ fn make(state: &mut State, project: u64, name: CodeName) -> Result<OpenCode, Fau
     usage.codes += 1;
     state.save_work_usage(project, usage);
     state.rows.insert(Table::Row, key, code.id.0.to_be_bytes().to_vec());
+    owed_hooks::start(state, &code)?;
     Ok(code)
 }
 

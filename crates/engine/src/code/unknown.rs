@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use bessemer_model::limits::CODE_NAME_BYTES_MAX;
 use bessemer_model::rejection::Named;
-use bessemer_model::work::{CodeRef, CodeSettings, NewTask, Program};
-use bessemer_model::{CodeId, CodeName, Millis, PoolName, Rejection, TaskId};
+use bessemer_model::work::{CodeSettings, NewTask, Program};
+use bessemer_model::{ClusterVersion, CodeId, CodeName, Millis, PoolName, Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::apply::work::OpenCode;
@@ -19,7 +19,7 @@ use crate::code::put::{new_code, newest};
 use crate::fault::{Fault, Refusal};
 use crate::paging::{Page, each};
 use crate::queue::check_length;
-use crate::state::{OpenProject, State};
+use crate::state::State;
 use crate::tables::code::{self, Registration, RevisionRow};
 use crate::tables::prefixes::index;
 use crate::tables::task::TaskRow;
@@ -72,18 +72,27 @@ pub(crate) fn check_names(
 /// Rejects: `CodeMissing`, `LengthOutOfRange`, `SettingInvalid`.
 pub(crate) fn check_one(
     state: &State,
-    project: &OpenProject,
+    project: u64,
     name: &CodeName,
     may_wait: bool,
 ) -> Result<(), Refusal> {
-    if may_wait && state.named_code(project.row.number, name)?.is_none() {
-        check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
-        return check_names(state, project.row.number, vec![name]);
+    if state.named_code(project, name)?.is_some() {
+        return Ok(());
     }
-    state.code_meant(project, &CodeRef::Name(name.clone())).map(drop)
+    if !may_wait {
+        return Err(Rejection::CodeMissing { code: name.as_str().into() }.into());
+    }
+    check_length(Named::CodeName, name.as_str(), CODE_NAME_BYTES_MAX)?;
+    check_names(state, project, vec![name])
 }
 
-pub(super) fn find(
+/// `check_one` for the task of a schedule or a trigger, which may wait from cluster version 7 on.
+pub(crate) fn check_template(state: &State, project: u64, task: &NewTask) -> Result<(), Refusal> {
+    let may_wait = task.options.accepts_unknown && state.is_at_least(ClusterVersion::V7);
+    check_one(state, project, &task.code, may_wait)
+}
+
+pub(crate) fn find(
     state: &State,
     project: u64,
     name: &CodeName,

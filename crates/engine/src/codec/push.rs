@@ -12,6 +12,7 @@ use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_flags, put_options_patch, take_flags, take_options_patch};
 use crate::codec::security::{index_of, take_listed};
 use crate::codec::work_fields::{put_headers, take_headers};
+use crate::codec::work_values::{put_task, take_task};
 use crate::fault::DecodeError;
 
 /// Tags of the fields in the prefix of a queue patch.
@@ -48,10 +49,14 @@ pub(crate) fn put_destination(writer: &mut Writer, destination: &Destination) {
             writer.u8(1);
             writer.text(queue.as_str());
         }
-        Destination::Code { code, pool } => {
+        Destination::Code(task) if destination.needs_version_7() => {
+            writer.u8(3);
+            put_task(writer, task);
+        }
+        Destination::Code(task) => {
             writer.u8(2);
-            writer.text(code.as_str());
-            writer.text(pool.as_str());
+            writer.text(task.code.as_str());
+            writer.text(task.pool.as_str());
         }
     }
 }
@@ -59,10 +64,10 @@ pub(crate) fn put_destination(writer: &mut Writer, destination: &Destination) {
 pub(crate) fn take_destination(reader: &mut Reader<'_>) -> Result<Destination, DecodeError> {
     Ok(match reader.u8()? {
         1 => Destination::Queue(QueueName::new(reader.text()?)),
-        2 => Destination::Code {
-            code: CodeName::new(reader.text()?),
-            pool: PoolName::new(reader.text()?),
-        },
+        2 => Destination::code(CodeName::new(reader.text()?), PoolName::new(reader.text()?)),
+        3 => Some(Destination::Code(Box::new(take_task(reader)?)))
+            .filter(Destination::needs_version_7)
+            .ok_or_else(|| reader.malformed())?,
         other => return Err(reader.unknown(other)),
     })
 }

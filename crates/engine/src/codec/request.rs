@@ -3,6 +3,7 @@
 //! Not here: whether the request is allowed; bounds are checked where a command is applied.
 //! Numbers of the commands are part of the format: never reused, never renumbered.
 
+use bessemer_model::QueueWorker;
 use bessemer_model::work::ReferenceChange;
 use bessemer_model::{
     ClusterCommand, ClusterVersion, Command, DeadLetterPatch, Handle, Held, MessageId, Millis,
@@ -20,9 +21,9 @@ use crate::codec::quota::{
 };
 use crate::codec::security::{self, TOKEN_ALLOW, put_permissions, take_permissions};
 use crate::codec::work_fields::{put_command_fields, take_command_fields};
+use crate::codec::work_values::{put_trigger, take_trigger};
 use crate::codec::{egress, queue_command, routing, work};
 use crate::fault::DecodeError;
-use crate::tables::queue::{put_worker, take_worker};
 
 /// Request format. 1 was the first.
 const REQUEST_VERSION: u8 = 1;
@@ -429,8 +430,8 @@ fn put_patch(writer: &mut Writer, patch: &QueuePatch) {
         None => {}
         Some(WorkerPatch::Remove) => writer.u8(0),
         Some(WorkerPatch::Set(worker)) => {
-            writer.u8(1);
-            put_worker(writer, worker);
+            writer.u8(if worker.task.has_options() { 2 } else { 1 });
+            put_trigger(writer, &worker.task);
         }
     }
 }
@@ -449,12 +450,14 @@ fn take_patch(reader: &mut Reader<'_>) -> Result<QueuePatch, DecodeError> {
         }
         _ => return Err(reader.unknown(number)),
     };
-    let worker = if number < WITH_WORKER {
-        None
-    } else if reader.flag()? {
-        Some(WorkerPatch::Set(take_worker(reader)?))
-    } else {
-        Some(WorkerPatch::Remove)
+    let worker = match (number >= WITH_WORKER).then(|| reader.u8()).transpose()? {
+        None => None,
+        Some(0) => Some(WorkerPatch::Remove),
+        Some(kind @ (1 | 2)) => {
+            let task = take_trigger(reader, kind == 2)?;
+            Some(WorkerPatch::Set(QueueWorker { task, batch: None }))
+        }
+        Some(other) => return Err(reader.unknown(other)),
     };
     Ok(QueuePatch {
         message_timeout: message_timeout.map(Millis),

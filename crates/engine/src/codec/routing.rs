@@ -8,8 +8,7 @@ use bessemer_model::route::{
 };
 use bessemer_model::work::TaskResult;
 use bessemer_model::{
-    CodeName, MessageId, Millis, MoveId, PoolName, QueueName, Redriven, ReservationId,
-    RoutingCommand, SubscriberId,
+    MessageId, Millis, MoveId, QueueName, Redriven, ReservationId, RoutingCommand, SubscriberId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
@@ -18,6 +17,7 @@ use crate::codec::queue_command::{put_move_mode, take_move_mode};
 use crate::codec::report::{put_retry_hint, take_retry_hint};
 use crate::codec::security::{index_of, put_list_field, take_list_field, take_listed};
 use crate::codec::work_fields::{put_pair, take_pair};
+use crate::codec::work_values::{put_trigger, take_trigger};
 use crate::fault::DecodeError;
 
 const DISPATCH: u8 = 1;
@@ -186,11 +186,9 @@ pub(crate) fn put_route(writer: &mut Writer, route: &Route) {
             writer.u8(1);
             writer.text(queue.as_str());
         }
-        RouteTarget::Code { code, pool, timeout, wait, reply, event_format } => {
-            writer.u8(2);
-            writer.text(code.as_str());
-            writer.text(pool.as_str());
-            writer.var(timeout.0);
+        RouteTarget::Code { task, wait, reply, event_format } => {
+            writer.u8(if task.has_options() { 3 } else { 2 });
+            put_trigger(writer, task);
             writer.var(wait.0);
             writer.field(REPLY, reply.as_ref(), |writer, reply| {
                 writer.text(&reply.body);
@@ -219,10 +217,8 @@ pub(crate) fn take_route(reader: &mut Reader<'_>) -> Result<Route, DecodeError> 
         is_paused: reader.flag_field(PAUSED)?,
         target: match reader.u8()? {
             1 => RouteTarget::Queue(QueueName::new(reader.text()?)),
-            2 => RouteTarget::Code {
-                code: CodeName::new(reader.text()?),
-                pool: PoolName::new(reader.text()?),
-                timeout: Millis(reader.var()?),
+            kind @ (2 | 3) => RouteTarget::Code {
+                task: take_trigger(reader, kind == 3)?,
                 wait: Millis(reader.var()?),
                 reply: reader.field(REPLY, |reader| {
                     let body = reader.text()?.into();

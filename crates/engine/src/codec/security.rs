@@ -3,6 +3,7 @@
 //! Numbers are part of the format, as in `request.rs`.
 
 use bessemer_model::sign_in::SignInRecord;
+use bessemer_model::work::outbox::OutboxRow;
 use bessemer_model::{
     AccessKeyRecord, AttemptId, AuditClass, AuditEvent, Encrypted, KeyId, Millis, Origin,
     Permission, Permissions, ScopedAction, SecurityCommand, TaskId, TokenId,
@@ -33,9 +34,22 @@ const RECORD_ACTIVITY: u8 = 14;
 pub(crate) const TOKEN_ALLOW: u8 = 1;
 
 /// Each is encoded as its index. Only append.
-const ACTIONS: [ScopedAction; 11] = {
+const ACTIONS: [ScopedAction; 12] = {
     use ScopedAction::*;
-    [Post, Consume, Invoke, Read, Deploy, Manage, Work, Reference, Signal, Erase, Limit]
+    [
+        Post,
+        Consume,
+        Invoke,
+        Read,
+        Deploy,
+        Manage,
+        Work,
+        Reference,
+        Signal,
+        Erase,
+        Limit,
+        ManageFunctions,
+    ]
 };
 /// Precedes the action of a permission that names an application.
 const OF_APPLICATION: u8 = 128;
@@ -237,22 +251,36 @@ pub(crate) fn take_sign_in(reader: &mut Reader<'_>) -> Result<SignInRecord, Deco
 }
 
 pub(crate) fn put_origin(writer: &mut Writer, origin: &Origin) {
-    let Origin { attempt, audit, is_ironmq, is_for_version_6 } = origin;
-    put_flags(writer, [attempt.is_some(), *is_ironmq, *is_for_version_6]);
+    let Origin { attempt, audit, is_ironmq, is_for_version_6, outbox } = origin;
+    put_flags(writer, [attempt.is_some(), *is_ironmq, *is_for_version_6, outbox.is_some()]);
     if let Some(AttemptId { task, number }) = attempt {
         writer.fixed(task.0);
         writer.var(u64::from(*number));
     }
     writer.list(audit, put_event);
+    if let Some(OutboxRow { written_at_us, writer: task, caller_key }) = outbox {
+        writer.var(*written_at_us);
+        writer.option_var(task.map(|task| task.0));
+        writer.option_text(caller_key.as_deref());
+    }
 }
 
 pub(crate) fn take_origin(reader: &mut Reader<'_>) -> Result<Origin, DecodeError> {
-    let [has_attempt, is_ironmq, is_for_version_6] = take_flags(reader)?;
+    let [has_attempt, is_ironmq, is_for_version_6, has_row] = take_flags(reader)?;
     let attempt = match has_attempt {
         true => Some(AttemptId { task: TaskId(reader.fixed()?), number: reader.var32()? }),
         false => None,
     };
-    Ok(Origin { attempt, audit: reader.list(take_event)?, is_ironmq, is_for_version_6 })
+    let audit = reader.list(take_event)?;
+    let outbox = match has_row {
+        true => Some(OutboxRow {
+            written_at_us: reader.var()?,
+            writer: reader.option_var()?.map(TaskId),
+            caller_key: reader.option_text()?.map(Into::into),
+        }),
+        false => None,
+    };
+    Ok(Origin { attempt, audit, is_ironmq, is_for_version_6, outbox })
 }
 
 pub(crate) fn put_event(writer: &mut Writer, event: &AuditEvent) {

@@ -67,6 +67,8 @@ const MOVE_WAITING_TASKS: u8 = 80;
 const STEP: u8 = 110;
 const APPEND_STREAM: u8 = 170;
 const CANCEL_FOR_DELETION: u8 = 180;
+/// Added by format 7.
+const DELETE_SCHEDULE: u8 = 190;
 
 const CODE_PUT: u8 = 1;
 const CODE_PAUSED: u8 = 2;
@@ -260,6 +262,10 @@ pub(crate) fn put_command(writer: &mut Writer, command: &WorkCommand) {
             writer.u8(TRIM_HISTORY);
             writer.var(*bytes_max);
         }
+        WorkCommand::DeleteSchedule { schedule } => {
+            writer.u8(DELETE_SCHEDULE);
+            writer.var(schedule.0);
+        }
         WorkCommand::CancelForDeletion { task } => {
             writer.u8(CANCEL_FOR_DELETION);
             writer.var(task.0);
@@ -422,6 +428,7 @@ pub(crate) fn take_command(reader: &mut Reader<'_>) -> Result<WorkCommand, Decod
         }
         LIMIT => WorkCommand::Limit(super::shared_limit::take_command(reader)?.into()),
         TRIM_HISTORY => WorkCommand::TrimHistory { bytes_max: reader.var()? },
+        DELETE_SCHEDULE => WorkCommand::DeleteSchedule { schedule: ScheduleId(reader.var()?) },
         CANCEL_FOR_DELETION => WorkCommand::CancelForDeletion { task: TaskId(reader.var()?) },
         DELETE_TASK => WorkCommand::DeleteTask { task: TaskId(reader.var()?) },
         REPORT_OUTBOX => WorkCommand::ReportOutbox(super::outbox::take_report(reader)?.into()),

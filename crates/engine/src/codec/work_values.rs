@@ -157,6 +157,29 @@ pub(crate) fn take_task(reader: &mut Reader<'_>) -> Result<NewTask, DecodeError>
     })
 }
 
+/// The task of a route or of a queue's worker. The caller records `NewTask::has_options`, without
+/// which it has the shorter form of formats 1 to 6.
+pub(crate) fn put_trigger(writer: &mut Writer, task: &NewTask) {
+    if task.has_options() {
+        return put_task(writer, task);
+    }
+    writer.text(task.code.as_str());
+    writer.text(task.pool.as_str());
+    writer.var(task.timeout.0);
+}
+
+pub(crate) fn take_trigger(
+    reader: &mut Reader<'_>,
+    has_options: bool,
+) -> Result<Box<NewTask>, DecodeError> {
+    if has_options {
+        let task = Some(Box::new(take_task(reader)?)).filter(|task| task.has_options());
+        return task.ok_or_else(|| reader.malformed());
+    }
+    let (code, pool) = (CodeName::new(reader.text()?), PoolName::new(reader.text()?));
+    Ok(Box::new(NewTask { pool, timeout: Millis(reader.var()?), ..NewTask::of(code) }))
+}
+
 /// These stand where the kind of timetable is expected, and are no such kind.
 const SCHEDULE_NAME: u8 = 254;
 const REQUESTED_START: u8 = 255;

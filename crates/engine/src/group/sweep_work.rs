@@ -49,6 +49,8 @@ pub(super) fn sweep(state: &mut State, project: u64, left: &mut usize) -> Result
         || !sweep_prefix(state, &once::order_prefix(project), left)?
         || !sweep_prefix(state, &once::spent_prefix(project), left)?
         || !sweep_prefix(state, &crate::task::early_id::prefix(project), left)?
+        || !sweep_prefix(state, &crate::task::latest::prefix(project), left)?
+        || !sweep_prefix(state, &crate::task::owed_hooks::prefix(project), left)?
         || !sweep_schedules(state, project, left)?
         || !sweep_prefix(state, &stats::prefix(project), left)?
         || *left <= LOGINS_MAX as usize + POOLS_MAX as usize

@@ -179,6 +179,7 @@ fn needs_claim(timer: &Timer) -> bool {
             | Timer::IndexPackages { .. }
             | Timer::Keys { .. }
             | Timer::Adopt { .. }
+            | Timer::OwedHooks { .. }
             | Timer::Once { .. }
             | Timer::AdoptHistory { .. }
             | Timer::KeySettings { .. }

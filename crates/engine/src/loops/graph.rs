@@ -23,7 +23,7 @@ impl Step {
     fn of(destination: &Destination) -> Step {
         match destination {
             Destination::Queue(queue) => Step::Queue(queue.clone()),
-            Destination::Code { code, .. } => Step::Code(code.clone()),
+            Destination::Code(task) => Step::Code(task.code.clone()),
         }
     }
 
@@ -63,7 +63,9 @@ impl Outputs {
             edges.extend(steps.map(|step| (via, step)));
         }
         edges.extend(settings.alerts.iter().map(|alert| (Via::Copy, queue(&alert.rule.queue))));
-        edges.extend(settings.worker.iter().map(|it| (Via::Worker, Step::Code(it.code.clone()))));
+        edges.extend(
+            settings.worker.iter().map(|it| (Via::Worker, Step::Code(it.task.code.clone()))),
+        );
         edges.extend(settings.dead_letter.iter().map(|it| (Via::DeadLetter, queue(&it.queue))));
         Outputs(edges)
     }

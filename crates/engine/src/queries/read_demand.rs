@@ -519,14 +519,15 @@ impl<'a> Census<'a> {
         let (project, _, row) = worker_queue(self.view, key)?;
         let has_work = row.unsent() > 0 && !row.is_paused();
         let Some(worker) = row.settings.worker.as_ref().filter(|_| has_work) else { return Ok(()) };
-        let Some(id) = self.view.get(Table::Row, &code::name_key(project, &worker.code))? else {
+        let Some(id) = self.view.get(Table::Row, &code::name_key(project, &worker.task.code))?
+        else {
             return Ok(());
         };
         let Some(code) = self.code(CodeId(number_at(&id, 0)?))? else { return Ok(()) };
         let key = code::revision_key(code.id, code.row.revision);
         let newest = read(self.view, Table::Row, &key, RevisionRow::decode)?;
         let newest = newest.ok_or_else(|| Fault::corrupt("a code has no newest revision", key))?;
-        let pool = newest.settings.scheduling.defaults.pool_for(worker.pool.clone());
+        let pool = newest.settings.scheduling.defaults.pool_for(worker.task.pool.clone());
         if self.counts(&pool) {
             // Of an ordering key or a FIFO group, only the first message is ready.
             let plain = plain_ready(self.view, &row, self.budget(&pool))?.len();

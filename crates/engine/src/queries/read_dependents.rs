@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use bessemer_model::push::Destination;
-use bessemer_model::route::RouteTarget;
 use bessemer_model::{CodeName, ProjectId, QueueName};
 use bessemer_seam::kv::{KvRead, Table};
 
@@ -47,8 +46,8 @@ pub struct Dependents {
 pub fn all(view: &dyn KvRead, project: &ProjectId) -> Result<Dependents, Fault> {
     let mut all = Dependents::default();
     for route in routes(view, project)? {
-        if let RouteTarget::Code { code, .. } = &route.target {
-            all.add(code, "route", route.key.to_string(), None);
+        if let Some(task) = route.task() {
+            all.add(&task.code, "route", route.key.to_string(), None);
         }
     }
     all.add_schedules(view, project)?;
@@ -93,11 +92,11 @@ impl Dependents {
             let Some(row) = find_queue(view, project, queue)? else { continue };
             let scope = Some(queue.as_str());
             if let Some(worker) = &row.settings.worker {
-                self.add(&worker.code, "worker", queue.to_string(), scope);
+                self.add(&worker.task.code, "worker", queue.to_string(), scope);
             }
             for (_, one) in row.settings.push.iter().flat_map(|push| &push.subscribers) {
-                if let Some(Destination::Code { code, .. }) = &one.local {
-                    self.add(code, "subscriber", format!("{queue}/{}", one.name), scope);
+                if let Some(Destination::Code(task)) = &one.local {
+                    self.add(&task.code, "subscriber", format!("{queue}/{}", one.name), scope);
                 }
             }
         }
@@ -114,8 +113,8 @@ impl Dependents {
                     self.add(code, "on_abort", one.name.to_string(), Some(one.name.as_str()));
                 }
                 for (kind, to) in one.settings.scheduling.destinations() {
-                    if let Destination::Code { code, .. } = to {
-                        self.add(code, kind, one.name.to_string(), Some(one.name.as_str()));
+                    if let Destination::Code(task) = to {
+                        self.add(&task.code, kind, one.name.to_string(), Some(one.name.as_str()));
                     }
                 }
             }

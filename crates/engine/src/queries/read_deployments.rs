@@ -274,10 +274,11 @@ impl History {
             }
         }
         for to in old.scheduling.changed_destinations(Some(&now.scheduling)) {
-            if let Destination::Code { code, .. } = to
-                && view.get(Table::Row, &code::name_key(self.project, code))?.is_none()
+            if let Destination::Code(task) = to
+                && !task.options.accepts_unknown
+                && view.get(Table::Row, &code::name_key(self.project, &task.code))?.is_none()
             {
-                return Ok(Some(LeftReason::DestinationMissing(code.clone())));
+                return Ok(Some(LeftReason::DestinationMissing(task.code.clone())));
             }
         }
         Ok(None)

@@ -5,33 +5,33 @@
 
 use bessemer_model::push::Destination;
 use bessemer_model::rejection::Quotum;
-use bessemer_model::work::{NewTask, TaskOptions, Variables};
-use bessemer_model::{Millis, NewMessage, QueueName, Rejection, TaskId};
+use bessemer_model::work::{NewTask, Variables};
+use bessemer_model::{NewMessage, QueueName, Rejection, TaskId};
 
 use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
 use crate::queue::dead_letter::open_target;
 use crate::queue::post::{self, size};
+use crate::reference::link;
 use crate::state::{OpenProject, State};
 use crate::tables::task::HandedTo;
+use crate::task::create::{Made, Origin, create};
 use crate::task::input::Addendum;
-use crate::task::life::{Fresh, begin};
-use crate::task::submit::{check_room, fresh};
+use crate::task::submit::check_room;
 
 /// Added to a tenth of the quota.
 const OVERDRAFT_MESSAGES: u64 = 1_000;
 const OVERDRAFT_BYTES: u64 = 16 << 20;
 const OVERDRAFT_QUEUES: u64 = 100;
 
-/// What only a task has.
+/// What only a task has. The destination's own label and key prevail.
 #[derive(Default)]
 pub(crate) struct ForTask {
     pub label: Box<str>,
-    pub options: TaskOptions,
+    pub key: Box<str>,
+    pub is_checked: bool,
     pub env: Variables,
-    pub parent: Option<TaskId>,
-    /// As `Supersession::family`.
-    pub family: Option<TaskId>,
+    pub origin: Origin,
 }
 
 /// Posts `message`, or creates a task from its body and attributes. After a rejection nothing has
@@ -43,27 +43,17 @@ pub(crate) fn forward(
     message: NewMessage,
     for_task: ForTask,
 ) -> Result<Result<HandedTo, Rejection>, Fault> {
-    let handed = match to {
+    separate(match to {
         Destination::Queue(queue) => to_queue(state, project, queue, message),
-        Destination::Code { code, pool } => {
-            let ForTask { label, options, env, parent, family } = for_task;
-            let task = NewTask {
-                code: code.clone(),
-                payload: message.body,
-                priority: None,
-                timeout: state.quota(project).inherited_timeout(),
-                delay: Millis::ZERO,
-                pool: pool.clone(),
-                label,
-                trace: message.extras.trace,
-                options,
-            };
-            let addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
-            to_code(state, project, task, addendum, parent, family)
-        }
-    };
-    match handed {
-        Ok(handed) => Ok(Ok(handed)),
+        Destination::Code(task) => to_code(state, project, (**task).clone(), message, for_task)
+            .map(|(task, _)| HandedTo::Task(task)),
+    })
+}
+
+/// Sets a rejection, which the caller records, apart from a fault.
+pub(crate) fn separate<T>(result: Result<T, Refusal>) -> Result<Result<T, Rejection>, Fault> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
         Err(Refusal::Rejected(rejection)) => Ok(Err(rejection)),
         Err(Refusal::Fault(fault)) => Err(fault),
     }
@@ -108,29 +98,36 @@ fn to_queue(
     Ok(HandedTo::Message(name.clone(), id))
 }
 
-fn to_code(
+/// Completes the `task` of a destination with `message`, and creates it.
+pub(crate) fn to_code(
     state: &mut State,
     project: &OpenProject,
-    task: NewTask,
-    addendum: Addendum,
-    parent: Option<TaskId>,
-    family: Option<TaskId>,
-) -> Result<HandedTo, Refusal> {
-    unknown::check_one(state, project, &task.code, task.options.accepts_unknown)?;
-    let (number, bytes) = (project.row.number, (task.payload.len() + addendum.len()) as u64);
+    mut task: NewTask,
+    message: NewMessage,
+    for_task: ForTask,
+) -> Result<(TaskId, Made), Refusal> {
+    let ForTask { label, key, is_checked, env, mut origin } = for_task;
+    (task.payload, task.trace) = (message.body, message.extras.trace);
+    task.timeout = state.quota(project).current_timeout(task.timeout);
+    task.options.is_checked |= is_checked;
+    if task.label.is_empty() {
+        task.label = label;
+    }
+    if task.options.key.is_empty() && task.options.inherited_key.is_empty() {
+        task.options.key = key;
+    }
+    origin.addendum = Addendum::new(&Vec::new(), &env, &message.extras.attributes);
+    let (number, bytes) = (project.row.number, (task.payload.len() + origin.addendum.len()) as u64);
+    unknown::check_one(state, number, &task.code, task.options.accepts_unknown)?;
+    link::check(state, number, &task.options.reference)?;
     let limit = state.work_usage(number)?.limits().task_bytes_max;
     // A step of a chain takes the place of its parent, which is still counted.
-    if parent.is_none() {
+    if origin.parent.is_none() {
         check_room(state, number, 1, bytes)?;
     } else if state.work_usage(number)?.payload_bytes + bytes > limit + limit / 10 {
         return Err(Rejection::OverQuota { what: Quotum::PayloadBytes, limit }.into());
     }
-    let mut code = unknown::open(state, number, &task.code)?;
-    let mut new = Fresh { parent, ..addendum.attach(fresh(state, &code, task)?) };
-    new.flow.supersession.family = family;
-    let id = begin(state, &mut code, new)?;
-    state.save_code(&code)?;
-    Ok(HandedTo::Task(id))
+    Ok(create(state, number, task, origin)?)
 }
 
 /// Why `forward` was rejected. The text is replicated state, so unlike the rejection's own it can

@@ -173,7 +173,7 @@ fn ready_queue(
         _ => first.expires_at.0.saturating_sub(row.settings.message_expiration.0),
     };
 
-    let Some(id) = view.get(Table::Row, &code::name_key(number, &worker.code))? else {
+    let Some(id) = view.get(Table::Row, &code::name_key(number, &worker.task.code))? else {
         return Ok(None);
     };
     let id = CodeId(number_at(&id, 0)?);
@@ -190,12 +190,12 @@ fn ready_queue(
     let mut requirements = Requirements::of(&revision.settings);
     // A runner that returns no results could not report the messages that failed.
     requirements.newer_setting = requirements.newer_setting.or(worker.batch.map(|_| "batch"));
-    let pool = revision.settings.scheduling.defaults.pool_for(worker.pool.clone());
+    let pool = revision.settings.scheduling.defaults.pool_for(worker.task.pool.clone());
     if !admits(view, &pool, number)? {
         return Ok(None);
     }
-    let ahead_of_keys =
-        unkeyed_ahead(view, id, &of.flow, revision.settings.scheduling.priority, &pool)?;
+    let priority = worker.task.priority.unwrap_or(revision.settings.scheduling.priority);
+    let ahead_of_keys = unkeyed_ahead(view, id, &of.flow, priority, &pool)?;
     let (mut ready, mut window) = (ready, None);
     if let Some(batching) = revision.settings.scheduling.batching() {
         let size = worker.batch_size(&revision.settings.scheduling).unwrap_or(1);
@@ -215,7 +215,7 @@ fn ready_queue(
         sharing: Sharing::of(number, (id, of.revision), &revision.settings, &pool),
         pool,
         resources: revision.settings.program.resources(),
-        priority: revision.settings.scheduling.priority,
+        priority,
         requirements,
         ready,
         ahead_of_keys,

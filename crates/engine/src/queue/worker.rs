@@ -3,17 +3,17 @@
 //! Not here: how its messages become tasks (`runner/assign_messages.rs`), and what becomes of them then
 //! (`task/source.rs`).
 
-use bessemer_model::limits::{CODE_NAME_BYTES_MAX, WORKER_BATCH_MAX};
-use bessemer_model::rejection::Named;
+use bessemer_model::limits::WORKER_BATCH_MAX;
+use bessemer_model::work::WayIn;
 use bessemer_model::{Effect, QueueName, QueueWorker, Rejection, WorkerPatch};
 use bessemer_seam::kv::Table;
 
-use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
+use crate::code::unknown;
 use crate::fault::Refusal;
 use crate::pool::restriction;
-use crate::queue::check_length;
 use crate::state::{OpenProject, State};
 use crate::tables::queue;
+use crate::task::submit::check_template;
 
 /// The setting after the patch. Its code must be there; one that is deleted later may come back.
 pub(crate) fn check(
@@ -27,17 +27,13 @@ pub(crate) fn check(
         Some(WorkerPatch::Remove) => return Ok(None),
         Some(WorkerPatch::Set(worker)) => worker,
     };
-    check_length(Named::CodeName, worker.code.as_str(), CODE_NAME_BYTES_MAX)?;
-    check_trigger_pool(&worker.pool)?;
-    check_trigger_timeout(worker.timeout, &state.quota(project))?;
+    check_template(state, project, &worker.task, WayIn::QueueWorker)?;
     if let Some(batch) = worker.batch.filter(|batch| !(1..=WORKER_BATCH_MAX).contains(batch)) {
         let why = format!("A worker's batch has 1 to {WORKER_BATCH_MAX} messages, not {batch}");
         return Err(Rejection::setting(why).into());
     }
-    if state.named_code(project.row.number, &worker.code)?.is_none() {
-        return Err(Rejection::CodeMissing { code: worker.code.as_str().into() }.into());
-    }
-    restriction::check_trigger(state, project.row.number, &worker.code, &worker.pool)?;
+    unknown::check_template(state, project.row.number, &worker.task)?;
+    restriction::check_tasks(state, project.row.number, [&*worker.task])?;
     Ok(Some(worker.clone()))
 }
 

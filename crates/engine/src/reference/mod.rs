@@ -62,7 +62,7 @@ pub(crate) fn apply(
     Ok(Outcome::Done)
 }
 
-fn check_name(name: &str) -> Result<(), Rejection> {
+pub(crate) fn check_name(name: &str) -> Result<(), Rejection> {
     // A task gets the name as an environment variable.
     if name.contains('\0') {
         return Err(Rejection::setting("A reference cannot contain a NUL character. Remove it"));

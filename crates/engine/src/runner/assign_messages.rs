@@ -10,7 +10,7 @@ use core::net::Ipv4Addr;
 use bessemer_model::limits::{BATCHED_BYTES_MAX, BATCHED_MESSAGES_MAX, PLACES_COUNT_MAX};
 use bessemer_model::rejection::Counted;
 use bessemer_model::work::{ImageFit, MessageSlot, MessageTask, NewTask, Sharing};
-use bessemer_model::{Extras, Held, Millis, QueueWorker, Rejection, TraceContext, WorkOutcome};
+use bessemer_model::{Extras, Held, QueueWorker, Rejection, TraceContext, WorkOutcome};
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::OpenCode;
@@ -27,9 +27,10 @@ use crate::state::{Place, State, body};
 use crate::tables::runner::RunnerRow;
 use crate::tables::source::{BatchCounts, BatchRow, Source};
 use crate::tables::task::Holder;
+use crate::task::create::{self, Origin};
 use crate::task::input::Addendum;
-use crate::task::life::{Fresh, begin, hand_out};
-use crate::task::{by_message, source, spans, submit};
+use crate::task::life::hand_out;
+use crate::task::{by_message, source, spans};
 
 pub(crate) fn apply(state: &mut State, slots: &[MessageSlot]) -> Result<WorkOutcome, Refusal> {
     check(slots)?;
@@ -78,10 +79,10 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     }
     let Some(project) = state.find_project(&slot.project)? else { return Ok(None) };
     let Some(queue) = state.find_queue(&project, &slot.queue)? else { return Ok(None) };
-    let Some(worker) = queue.row.settings.worker.clone() else { return Ok(None) };
+    let Some(mut worker) = queue.row.settings.worker.clone() else { return Ok(None) };
     let number = project.row.number;
     let (Some(code), Some(runner)) =
-        (state.named_code(number, &worker.code)?, state.find_runner(&slot.runner)?)
+        (state.named_code(number, &worker.task.code)?, state.find_runner(&slot.runner)?)
     else {
         return Ok(None);
     };
@@ -92,13 +93,13 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     let Ok(address) = egress::admit(state, &slot.runner, &runner, number)? else { return Ok(None) };
     let (warm, defaults) = (&settings.program.warm, &settings.scheduling.defaults);
     // A handler always gets an SQS event. Neither setting exists before cluster version 3.
-    let batch = worker.batch_size(&settings.scheduling).or(warm.then_some(1));
-    let worker = QueueWorker { pool: defaults.pool_for(worker.pool), batch, ..worker };
+    worker.batch = worker.batch_size(&settings.scheduling).or(warm.then_some(1));
+    worker.task.pool = defaults.pool_for(worker.task.pool);
     let usage = state.work_usage(number)?;
     let fits = runner.incarnation == slot.incarnation
         && worker::admit(state, &slot.runner, &runner, &code.row)?
-        && runner.pools.contains(&worker.pool)
-        && admits(&state.rows, &worker.pool, number)?
+        && runner.pools.contains(&worker.task.pool)
+        && admits(&state.rows, &worker.task.pool, number)?
         && code.row.has_room()
         && usage.tasks < usage.limits().tasks_max;
     if !fits {
@@ -107,9 +108,9 @@ fn possible(state: &State, pools: &mut Pools, slot: &MessageSlot) -> Result<Opti
     let wanted = Wanted {
         project: number,
         usage: &usage,
-        pool: &worker.pool,
+        pool: &worker.task.pool,
         resources: &settings.program.resources(),
-        sharing: Sharing::of(number, (code.id, code.row.revision), &settings, &worker.pool),
+        sharing: Sharing::of(number, (code.id, code.row.revision), &settings, &worker.task.pool),
         only: slot.slot,
     };
     let (chosen, place) = (slots::choose(state, pools, &runner, wanted)?, Place { project, queue });
@@ -196,21 +197,13 @@ fn take(
         return Ok(MessageTask::Empty);
     };
     let source = Source { store, message: held.message, generation: held.reservation.generation() };
-    let asked = NewTask {
-        code: worker.code,
-        payload,
-        priority: None,
-        timeout: worker.timeout,
-        delay: Millis::ZERO,
-        pool: worker.pool,
+    let mut asked = NewTask { payload, trace, ..*worker.task };
+    if asked.label.is_empty() {
         // So they are found by the name of their queue.
-        label: slot.queue.as_str().into(),
-        trace,
-        options: Default::default(),
-    };
-    // How often it is tried is the queue's affair.
-    let new = Fresh { retries: 0, source: Some(source), ..submit::fresh(state, &code, asked)? };
-    let task = begin(state, &mut code, addendum.attach(new))?;
+        asked.label = slot.queue.as_str().into();
+    }
+    let origin = Origin { addendum, source: Some(source), ..Origin::default() };
+    let task = create::of_message(state, &mut code, asked, origin)?;
     let missing = || Fault::corrupt("a task that has just begun is missing", task.0.to_be_bytes());
     let mut row = state.find_task(task)?.ok_or_else(missing)?;
     row.batch = batch;
@@ -228,7 +221,9 @@ fn take(
     slots::take(state, pools, &mut runner, &mut row, chosen)?;
     super::grace::set_terms(&mut runner, &mut row, &settings);
     let holder = (holder, runner.version().cloned());
-    hand_out(state, &mut code, task, row, holder, address, Charges::ONE)?;
+    // The cost is that of each message.
+    let charges = Charges::of(&code.row, row.sources().iter().map(|_| &row.flow.cost));
+    hand_out(state, &mut code, task, row, holder, address, charges)?;
     state.save_runner(&slot.runner, runner);
     state.save_code(&code)?;
     crate::limit::permits::propagate(state)?;

@@ -3,6 +3,7 @@
 use bessemer_model::{Outcome, ProjectId, Rejection, ScheduleId};
 
 use crate::fault::{Fault, Refusal};
+use crate::schedule::fire::forget;
 use crate::schedule::next::{end, stop};
 use crate::state::State;
 use crate::tables::schedule::ScheduleRow;
@@ -14,6 +15,18 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Refusal> {
     let row = check(state, project, schedule)?;
     change(state, schedule, row)?;
+    Ok(tell())
+}
+
+/// Applies `WorkCommand::DeleteSchedule`. The timer that would have deleted it then finds nothing.
+pub(crate) fn delete(
+    state: &mut State,
+    project: &ProjectId,
+    schedule: ScheduleId,
+) -> Result<Outcome, Refusal> {
+    let row = check(state, project, schedule)?;
+    change(state, schedule, row.clone())?;
+    forget(state, schedule, &row)?;
     Ok(tell())
 }
 

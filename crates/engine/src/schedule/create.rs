@@ -8,6 +8,7 @@ use bessemer_seam::kv::Table;
 use bessemer_seam::mutants::{self, Mutant};
 
 use crate::apply::work::bounds;
+use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
 use crate::queue::check_length;
@@ -15,8 +16,7 @@ use crate::schedule::name;
 use crate::state::{OpenProject, State};
 use crate::tables::schedule::{self, ScheduleRow};
 use crate::tables::timer::Timer;
-use crate::task::submit::check_task;
-use crate::task::unique;
+use crate::task::submit::{check_task, check_way_in};
 
 pub(crate) fn apply(
     state: &mut State,
@@ -53,14 +53,10 @@ pub(crate) fn check_asked(
     // The payload is part of the schedule's row, which every run rewrites and every list reads.
     Bounds::V3.check_payload(&asked.task.payload)?;
     check_task(state, &asked.task, &state.quota(project))?;
-    unique::check_absent(&asked.task)?;
+    check_way_in(state, &asked.task, asked.timetable.way_in())?;
     check_timetable(state, &asked.timetable)?;
     restriction::check_tasks(state, project.row.number, [&asked.task])?;
-    let code = &asked.task.code;
-    match state.named_code(project.row.number, code)? {
-        Some(_) => Ok(()),
-        None => Err(Rejection::CodeMissing { code: code.as_str().into() }.into()),
-    }
+    unknown::check_template(state, project.row.number, &asked.task)
 }
 
 fn check_timetable(state: &State, timetable: &Timetable) -> Result<(), Rejection> {

@@ -24,7 +24,7 @@ pub(crate) fn fire(
     until: Millis,
 ) -> Result<(), Fault> {
     state.remove_timer(timer);
-    // Its project has ended, and it was swept; or it will be.
+    // It was deleted, or swept with its project.
     let Some(mut row) = state.find_schedule(id)? else { return Ok(()) };
     if row.has_ended() {
         return forget(state, id, &row);
@@ -95,7 +95,7 @@ fn passed_over(row: &ScheduleRow, slot: Millis, from: Millis) -> u64 {
     }
 }
 
-fn forget(state: &mut State, id: ScheduleId, row: &ScheduleRow) -> Result<(), Fault> {
+pub(super) fn forget(state: &mut State, id: ScheduleId, row: &ScheduleRow) -> Result<(), Fault> {
     name::release(state, id, row)?;
     state.rows.delete(Table::Row, schedule::listed_key(row.project, id));
     state.rows.delete(Table::Row, schedule::key(id));

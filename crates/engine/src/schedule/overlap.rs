@@ -5,16 +5,20 @@
 
 use bessemer_model::limits::SCHEDULE_QUEUED_MAX;
 use bessemer_model::rejection::Quotum;
-use bessemer_model::work::{End, Overlap, TaskState};
+use bessemer_model::work::{End, NewTask, Overlap, TaskState};
 use bessemer_model::{ClusterVersion, Millis, Rejection, ScheduleId, TaskId};
 use bessemer_seam::mutants::{self, Mutant};
 
+use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
+use crate::queue::forward::separate;
+use crate::reference::link;
 use crate::schedule::next::end;
 use crate::state::State;
 use crate::stats::tasks::runs_missed;
 use crate::tables::schedule::ScheduleRow;
 use crate::tables::task::TaskRow;
+use crate::task::create::{Made, Origin, create};
 use crate::task::{cancel, submit};
 
 /// A task of a schedule ended in the entry that is applied.
@@ -74,28 +78,44 @@ fn make(
     slot: Millis,
 ) -> Result<(), Fault> {
     let task = row.asked.task.clone();
-    let refused = match submit::check_room(state, row.project, 1, task.payload.len() as u64) {
-        Ok(()) => None,
-        Err(Refusal::Rejected(why)) if state.is_at_least(ClusterVersion::V4) => {
-            Some(stored_text_v4(&why))
+    let made = separate(create_run(state, id, row.project, task, Some(slot)))?;
+    row.running = None;
+    row.message = "".into();
+    match &made {
+        Ok((_, Made::Merged)) => {
+            row.skipped += 1;
+            row.message = "A task with the same unique or once value exists".into();
         }
-        Err(Refusal::Rejected(why)) => Some(stored_text(&why)),
-        Err(Refusal::Fault(fault)) => return Err(fault),
-    };
-    let made = match refused {
-        None => submit::make(state, row.project, task, Some(id), Some(slot))?,
-        Some(_) => None,
-    };
-    row.runs += u64::from(made.is_some());
-    row.errors += u64::from(made.is_none());
-    runs_missed(state, row, u64::from(made.is_none()))?;
-    row.message = match (made, refused) {
-        (Some(_), _) => "".into(),
-        (None, None) => format!("There is no code {}", row.asked.task.code).into(),
-        (None, Some(why)) => why.into(),
-    };
-    row.running = made.filter(|_| row.asked.overlap != Overlap::Allow);
-    Ok(())
+        Ok((task, Made::New | Made::Replaced)) => {
+            row.runs += 1;
+            row.running = Some(*task).filter(|_| row.asked.overlap != Overlap::Allow);
+        }
+        Err(why) => {
+            row.errors += 1;
+            row.message = match why {
+                Rejection::CodeMissing { code } => format!("There is no code {code}"),
+                why if state.is_at_least(ClusterVersion::V4) => stored_text_v4(why),
+                why => stored_text(why),
+            }
+            .into();
+        }
+    }
+    runs_missed(state, row, u64::from(made.is_err()))
+}
+
+/// Creates the task of a run. `slot` is `None` for a run on request.
+pub(super) fn create_run(
+    state: &mut State,
+    schedule: ScheduleId,
+    project: u64,
+    task: NewTask,
+    slot: Option<Millis>,
+) -> Result<(TaskId, Made), Refusal> {
+    submit::check_room(state, project, 1, task.payload.len() as u64)?;
+    unknown::check_template(state, project, &task)?;
+    link::check(state, project, &task.options.reference)?;
+    let origin = Origin { schedule: Some(schedule), slot, ..Origin::default() };
+    Ok(create(state, project, task, origin)?)
 }
 
 /// A rejection of `check_room` as a schedule's row stores it. Replicas of every release must write
@@ -133,6 +153,14 @@ pub(crate) fn note(state: &mut State, task: TaskId, row: &TaskRow) {
 
 /// At the end of each entry: what waited for tasks that ended in it begins.
 pub(crate) fn follow(state: &mut State) -> Result<(), Fault> {
+    // A run can end as it is created, or end others. Each one takes a slot from a bounded queue.
+    while !state.ended_runs.is_empty() {
+        follow_ended(state)?;
+    }
+    Ok(())
+}
+
+fn follow_ended(state: &mut State) -> Result<(), Fault> {
     for EndedRun { schedule: id, task, again, is_complete } in std::mem::take(&mut state.ended_runs)
     {
         let Some(mut row) = state.find_schedule(id)? else { continue };

@@ -2,43 +2,29 @@
 //!
 //! Invariant: where runs may not overlap, this task neither overlaps one nor is overlapped.
 
-use bessemer_model::work::{CodeRef, NewTask, Overlap};
-use bessemer_model::{Millis, ProjectId, Rejection, ScheduleId, TaskId, WorkOutcome};
+use bessemer_model::work::{NewTask, Overlap};
+use bessemer_model::{Millis, ProjectId, Rejection, ScheduleId, WorkOutcome};
 
-use crate::apply::work::submitted;
-use crate::fault::{Fault, Refusal};
-use crate::schedule::cancel;
+use crate::fault::Refusal;
+use crate::schedule::{cancel, overlap};
 use crate::state::State;
-use crate::tables::schedule::ScheduleRow;
-use crate::task::submit;
+use crate::task::create::Made;
+use crate::task::submit::tell;
 
 pub(crate) fn apply(
     state: &mut State,
     project: &ProjectId,
     schedule: ScheduleId,
 ) -> Result<WorkOutcome, Refusal> {
-    let row = check(state, project, schedule)?;
-    let task = change(state, schedule, row)?;
-    Ok(submitted(vec![task]))
-}
-
-fn check(state: &State, project: &ProjectId, schedule: ScheduleId) -> Result<ScheduleRow, Refusal> {
-    let row = cancel::check(state, project, schedule)?;
+    let mut row = cancel::check(state, project, schedule)?;
     if let Some(task) = row.running {
         return Err(Rejection::ScheduleBusy { schedule, task }.into());
     }
-    let task = &row.asked.task;
-    state.code_meant(&state.project(project)?, &CodeRef::Name(task.code.clone()))?;
-    submit::check_room(state, row.project, 1, task.payload.len() as u64)?;
-    Ok(row)
-}
-
-fn change(state: &mut State, id: ScheduleId, mut row: ScheduleRow) -> Result<TaskId, Fault> {
     let task = NewTask { delay: Millis::ZERO, ..row.asked.task.clone() };
-    let task = submit::make(state, row.project, task, Some(id), None)?.expect("the code was there");
-    if row.asked.overlap != Overlap::Allow {
+    let (task, made) = overlap::create_run(state, schedule, row.project, task, None)?;
+    if row.asked.overlap != Overlap::Allow && made != Made::Merged {
         row.running = Some(task);
-        state.save_schedule(id, &row)?;
+        state.save_schedule(schedule, &row)?;
     }
-    Ok(task)
+    Ok(tell(vec![(task, made != Made::New)]))
 }

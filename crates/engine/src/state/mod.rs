@@ -67,6 +67,8 @@ pub struct State {
     pub attempt: Option<AttemptId>,
     /// The current request is a row of an outbox, which its sender may not have written.
     pub is_outbox_row: bool,
+    /// That row, if the request describes it. Its writer is a task of the request's project.
+    pub outbox: Option<bessemer_model::work::outbox::OutboxRow>,
     /// The current request came through the IronMQ API.
     pub is_ironmq: bool,
     /// The log time that the current entry's stamp asks for. Ahead of `now` while timers are behind.
@@ -163,6 +165,7 @@ impl State {
             proposer: None,
             attempt: None,
             is_outbox_row: false,
+            outbox: None,
             is_ironmq: false,
             target: core.log_time,
             allowance: Allowance::FULL,

@@ -80,6 +80,10 @@ table! {
         LIMIT = prefix("(");
         /// A key of a shared limit.
         SHARED_KEY = prefix(")");
+        /// A task that was cancelled before its function was registered, and is owed its hooks.
+        OWED_HOOKS = prefix("*h");
+        /// The task with the latest arguments of a `unique` value with `replace`.
+        LATEST_ARGUMENTS = prefix("*l");
         /// A task's journal of steps.
         JOURNAL = prefix("*j");
         /// The name of a step.

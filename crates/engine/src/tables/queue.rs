@@ -8,13 +8,14 @@
 use std::sync::Arc;
 
 use bessemer_model::{
-    CodeName, DeadLetter, Millis, PoolName, Position, ProjectId, QueueName, QueueOptions,
-    QueueSettings, QueueWorker, StoreId,
+    DeadLetter, Millis, Position, ProjectId, QueueName, QueueOptions, QueueSettings, QueueWorker,
+    StoreId,
 };
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::options::{put_queue_options, take_queue_options};
 use crate::codec::push::{put_alert, put_push, take_alert, take_push};
+use crate::codec::work_values::{put_trigger, take_trigger};
 use crate::fault::DecodeError;
 use crate::tables::flow::{Flow, Rotation};
 use crate::tables::prefixes::{index, row};
@@ -226,6 +227,8 @@ const HAS_PUSH: u8 = 4;
 const HAS_ALERTS: u8 = 8;
 const HAS_OPTIONS: u8 = 16;
 const HAS_BATCH: u8 = 32;
+/// Added by format 7.
+const HAS_TASK_OPTIONS: u8 = 64;
 
 pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
     let QueueSettings {
@@ -247,13 +250,14 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
         | has(push.is_some(), HAS_PUSH)
         | has(!alerts.is_empty(), HAS_ALERTS)
         | has(batch.is_some(), HAS_BATCH)
+        | has(worker.as_ref().is_some_and(|it| it.task.has_options()), HAS_TASK_OPTIONS)
         | has(has_options, HAS_OPTIONS));
     if let Some(dead_letter) = dead_letter {
         writer.text(dead_letter.queue.as_str());
         writer.var(u64::from(dead_letter.max_reservations));
     }
     if let Some(worker) = worker {
-        put_worker(writer, worker);
+        put_trigger(writer, &worker.task);
     }
     if let Some(batch) = batch {
         writer.var(batch.into());
@@ -272,7 +276,7 @@ pub(crate) fn put_settings(writer: &mut Writer, settings: &QueueSettings) {
 pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, DecodeError> {
     let (message_timeout, message_expiration) = (Millis(reader.var()?), Millis(reader.var()?));
     let has = reader.u8()?;
-    if has > HAS_DEAD_LETTER | HAS_WORKER | HAS_PUSH | HAS_ALERTS | HAS_OPTIONS | HAS_BATCH {
+    if has >= 2 * HAS_TASK_OPTIONS || has & (HAS_TASK_OPTIONS | HAS_WORKER) == HAS_TASK_OPTIONS {
         return Err(reader.unknown(has));
     }
     let dead_letter = if has & HAS_DEAD_LETTER != 0 {
@@ -281,7 +285,8 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, De
     } else {
         None
     };
-    let mut worker = if has & HAS_WORKER != 0 { Some(take_worker(reader)?) } else { None };
+    let task = (has & HAS_WORKER != 0).then(|| take_trigger(reader, has & HAS_TASK_OPTIONS != 0));
+    let mut worker = task.transpose()?.map(|task| QueueWorker { task, batch: None });
     if has & HAS_BATCH != 0 {
         let worker = worker.as_mut().ok_or_else(|| reader.malformed())?;
         worker.batch = Some(reader.var32()?);
@@ -304,22 +309,6 @@ pub(crate) fn take_settings(reader: &mut Reader<'_>) -> Result<QueueSettings, De
         push,
         alerts,
         options,
-    })
-}
-
-/// Without its batch size, which a row and a patch encode in different places.
-pub(crate) fn put_worker(writer: &mut Writer, worker: &QueueWorker) {
-    writer.text(worker.code.as_str());
-    writer.text(worker.pool.as_str());
-    writer.var(worker.timeout.0);
-}
-
-pub(crate) fn take_worker(reader: &mut Reader<'_>) -> Result<QueueWorker, DecodeError> {
-    Ok(QueueWorker {
-        code: CodeName::new(reader.text()?),
-        pool: PoolName::new(reader.text()?),
-        timeout: Millis(reader.var()?),
-        batch: None,
     })
 }
 

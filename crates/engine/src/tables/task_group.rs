@@ -14,6 +14,7 @@ use bessemer_model::{AttemptId, CodeName, Millis, ProjectId, TaskId, TraceContex
 
 use crate::codec::bytes::{Reader, Writer};
 use crate::codec::push::{put_destination, take_destination};
+use crate::codec::tagged::Field;
 use crate::codec::task_group::{put_callback_options, take_callback_options};
 use crate::codec::trace::{put_trace, take_trace};
 use crate::codec::work::take_one;
@@ -35,6 +36,8 @@ const STARTED_BY: u8 = 105;
 const WAITER: u8 = 110;
 const FAMILY: u8 = 182;
 const REVOKED: u8 = 183;
+/// Added by format 7.
+const MEMBERS_KEY: u8 = 190;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupRow {
@@ -76,6 +79,8 @@ pub struct GroupRow {
     pub(crate) family: Option<TaskId>,
     /// It was cancelled with a revoked task, so its pending members are revoked too.
     pub(crate) revoked: Option<Revoked>,
+    /// The key that all of its members have, which its callback inherits; empty for none.
+    pub(crate) members_key: Box<str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -254,6 +259,7 @@ impl GroupRow {
         put_callback_options(&mut writer, &self.callback_options);
         writer.field(FAMILY, self.family.map(|task| task.0), Writer::var);
         writer.field(REVOKED, self.revoked, Revoked::put);
+        self.members_key.put_field(&mut writer, MEMBERS_KEY);
         writer.finish()
     }
 
@@ -294,6 +300,7 @@ impl GroupRow {
             callback_options: take_callback_options(&mut reader)?,
             family: reader.field(FAMILY, Reader::var)?.map(TaskId),
             revoked: reader.field(REVOKED, Revoked::take)?,
+            members_key: Field::take_field(&mut reader, MEMBERS_KEY)?,
         };
         reader.end()?;
         Ok(row)

@@ -56,6 +56,7 @@ const KEY_SETTINGS: u8 = 154;
 const ADOPT_HISTORY: u8 = 160;
 const BATCH: u8 = 175;
 const FAMILY: u8 = 176;
+const OWED_HOOKS: u8 = 190;
 
 /// What is to happen, and when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -132,6 +133,9 @@ pub enum Timer {
     KeySettings { due: Millis, project: u64, scope: u64 },
     /// More descendants of a superseded job are cancelled. The value is the key of the first.
     Family { due: Millis, family: TaskId },
+    /// More tasks that were cancelled before a function's registration get its hooks. The value is
+    /// the key of the first.
+    OwedHooks { due: Millis, code: CodeId },
 }
 
 /// A run of messages that expire together: those between two positions that name it.
@@ -170,6 +174,7 @@ impl Timer {
             | Timer::Key { due, .. }
             | Timer::Keys { due, .. }
             | Timer::Adopt { due, .. }
+            | Timer::OwedHooks { due, .. }
             | Timer::Reference { due, .. }
             | Timer::ReferenceParts { due, .. }
             | Timer::Journal { due, .. }
@@ -212,6 +217,7 @@ impl Timer {
             Timer::Key { code, .. } => (KEY, code.0),
             Timer::Keys { code, .. } => (KEYS, code.0),
             Timer::Adopt { code, .. } => (ADOPT, code.0),
+            Timer::OwedHooks { code, .. } => (OWED_HOOKS, code.0),
             Timer::Reference { project, .. } => (REFERENCE, *project),
             Timer::ReferenceParts { number, .. } => (REFERENCE_PARTS, *number),
             Timer::Journal { number, .. } => (JOURNAL, *number),
@@ -269,6 +275,7 @@ impl Timer {
             | Timer::Batch { .. }
             | Timer::Keys { .. }
             | Timer::Adopt { .. }
+            | Timer::OwedHooks { .. }
             | Timer::ReferenceParts { .. }
             | Timer::Journal { .. }
             | Timer::Stream { .. }
@@ -323,6 +330,7 @@ impl Timer {
                 Timer::Key { due, code: CodeId(subject), key }
             }
             KEYS => Timer::Keys { due, code: CodeId(subject) },
+            OWED_HOOKS => Timer::OwedHooks { due, code: CodeId(subject) },
             ADOPT => Timer::Adopt { due, code: CodeId(subject) },
             REFERENCE => {
                 let name = reference::name_at(reader.rest(), 0)?.into();

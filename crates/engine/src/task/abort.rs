@@ -3,18 +3,19 @@
 //! Invariants: that happens in the entry that ends the task, and never for a task that `on_abort`
 //! created. The new task takes the place of the old one, so it is exempt from the quotas.
 
+use std::sync::Arc;
+
 use bessemer_model::work::{End, NewTask, Ran, TaskOptions};
-use bessemer_model::{ClusterVersion, CodeName, Millis, TaskId};
+use bessemer_model::{ClusterVersion, CodeName, TaskId};
 
 use crate::apply::work::OpenCode;
 use crate::fault::Fault;
 use crate::json;
-use crate::reference::link;
 use crate::state::{OpenProject, State};
+use crate::tables::code::RevisionRow;
 use crate::tables::supersede::Revoked;
 use crate::tables::task::{HandedTo, TaskRow};
-use crate::task::life::begin;
-use crate::task::submit::fresh;
+use crate::task::create::{self, Origin};
 use crate::task::{chain, expiry};
 
 /// Why the handler of a task that is about to end has not responded; `None` if it has.
@@ -31,76 +32,76 @@ pub(super) fn reason(row: &TaskRow, ran: &Ran) -> Option<&'static str> {
     })
 }
 
+/// The revision whose `on_abort` applies to the task.
+pub(super) fn revision(
+    state: &State,
+    code: &OpenCode,
+    row: &TaskRow,
+) -> Result<Option<Arc<RevisionRow>>, Fault> {
+    state
+        .find_revision(code.id, if row.flow.is_unpinned { code.row.revision } else { row.revision })
+}
+
 /// For a task that has ended without a retry. The caller saves the task.
 pub(super) fn submit(
     state: &mut State,
-    code: &OpenCode,
+    revision: &RevisionRow,
     (id, row): (TaskId, &mut TaskRow),
     reason: &str,
 ) -> Result<(), Fault> {
-    let Some((project, name)) = handler(state, code, row)? else { return Ok(()) };
-    match state.named_code(row.project, &name)? {
-        Some(target) => {
-            let payload = payload(id, row, reason);
-            create(state, &project, target, (id, row), payload, "")
-        }
-        None => {
-            chain::note(&mut row.message, "on_abort", &format!("There is no code package {name}"));
-            Ok(())
-        }
+    let Some((project, name)) = handler(state, revision, row)? else { return Ok(()) };
+    if state.named_code(row.project, &name)?.is_none() {
+        chain::note(&mut row.message, "on_abort", &format!("There is no code package {name}"));
+        return Ok(());
     }
+    let payload = payload(id, row, reason);
+    create(state, &project, name, (id, row), payload, "")
 }
 
 /// The task's project, and the name in its `on_abort`.
 pub(super) fn handler(
     state: &State,
-    code: &OpenCode,
+    revision: &RevisionRow,
     row: &TaskRow,
 ) -> Result<Option<(OpenProject, CodeName)>, Fault> {
     if !state.is_at_least(ClusterVersion::V4) || row.flow.handles_abort {
         return Ok(None);
     }
-    let number = if row.flow.is_unpinned { code.row.revision } else { row.revision };
-    let revision = state.find_revision(code.id, number)?;
-    let named =
-        revision.and_then(|it| it.settings.scheduling.on_abort.clone().zip(it.project.clone()));
+    let named = revision.settings.scheduling.on_abort.as_ref().zip(revision.project.as_ref());
     let Some((name, project)) = named else { return Ok(None) };
-    let project = state.find_project(&project)?.filter(|it| it.row.number == row.project);
-    Ok(project.map(|project| (project, name)))
+    let project = state.find_project(project)?.filter(|it| it.row.number == row.project);
+    Ok(project.map(|project| (project, name.clone())))
 }
 
-/// Creates the task of `target`, which is the `on_abort` of the task `id`. The caller saves that.
-/// `reference` is empty, or has passed `link::check`.
+/// Creates the task of `target`, which exists and is the `on_abort` of the task `id`. The caller
+/// saves that. `reference` is empty, or has passed `link::check`.
 pub(super) fn create(
     state: &mut State,
     project: &OpenProject,
-    mut target: OpenCode,
+    target: CodeName,
     (id, row): (TaskId, &mut TaskRow),
     payload: String,
     reference: &str,
 ) -> Result<(), Fault> {
-    assert_ne!(target.id, row.code, "an upload cannot name itself in on_abort");
+    assert_ne!(target, row.code_name, "an upload cannot name itself in on_abort");
     let mut options = TaskOptions { reference: reference.into(), ..TaskOptions::default() };
     if state.is_at_least(ClusterVersion::V6) {
         options.inherited_key = row.flow.key.clone();
     }
     let task = NewTask {
-        code: target.row.name.clone(),
         payload: payload.into_bytes(),
         priority: Some(row.priority),
         timeout: state.quota(project).inherited_timeout(),
-        delay: Millis::ZERO,
         pool: row.pool.clone(),
         label: row.label.clone(),
         trace: row.trace.clone(),
         options,
+        ..NewTask::of(target)
     };
-    let mut new = fresh(state, &target, task)?;
-    (new.parent, new.flow.handles_abort) = (Some(id), true);
-    let created = begin(state, &mut target, new)?;
-    link::attach(state, (row.project, reference), created, false)?;
+    let origin = Origin { parent: Some(id), handles_abort: true, ..Origin::default() };
+    let (created, _) = create::create(state, row.project, task, origin)?;
     row.handed_to.get_or_insert(HandedTo::Task(created));
-    state.save_code(&target)
+    Ok(())
 }
 
 fn payload(id: TaskId, row: &TaskRow, reason: &str) -> String {

@@ -6,12 +6,13 @@
 
 use bessemer_model::limits::{BODY_BYTES_MAX, TASK_MESSAGE_BYTES_MAX};
 use bessemer_model::push::Destination;
-use bessemer_model::work::{CodeRef, CodeSettings, End, Ran, TaskOptions, TaskState};
-use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, TaskId};
+use bessemer_model::work::{CodeSettings, End, NewTask, Ran, TaskState, WayIn};
+use bessemer_model::{Attribute, ClusterVersion, CodeName, Extras, NewMessage, PoolName, TaskId};
 
 use crate::apply::work::OpenCode;
 use crate::code::lookup::revision_to_run;
 use crate::code::put::newest;
+use crate::code::unknown;
 use crate::fault::{Fault, Refusal};
 use crate::loops;
 use crate::loops::graph::{Outputs, Step};
@@ -21,6 +22,8 @@ use crate::state::{OpenProject, State};
 use crate::tables::code::RevisionRow;
 use crate::tables::supersede::Revoked;
 use crate::tables::task::TaskRow;
+use crate::task::children::Starter;
+use crate::task::create::Origin;
 use crate::task::input::{self, Input};
 use crate::task::source::{self, Failed, Fate};
 use crate::task::{family, unfit};
@@ -38,19 +41,17 @@ pub(crate) fn check(
     name: &CodeName,
     settings: &CodeSettings,
 ) -> Result<(), Refusal> {
-    settings.scheduling.destinations().try_for_each(|(_, to)| check_destination(to))?;
+    for (_, to) in settings.scheduling.destinations() {
+        check_destination(state, project, to, WayIn::Trigger)?;
+    }
     let outputs = Outputs::of_code(settings);
     let targets = outputs.targets();
     loops::check(state, project, &Step::Code(name.clone()), outputs, targets)?;
     let known = state.named_code(project.row.number, name)?;
     let before = known.map(|code| newest(state, &code)).transpose()?;
     let before = before.as_ref().map(|row| &row.settings.scheduling);
-    for to in settings.scheduling.changed_destinations(before) {
-        if let Destination::Code { code, .. } = to {
-            state.code_meant(project, &CodeRef::Name(code.clone()))?;
-        }
-    }
-    Ok(())
+    let mut tasks = settings.scheduling.changed_destinations(before).filter_map(Destination::task);
+    tasks.try_for_each(|task| unknown::check_template(state, project.row.number, task))
 }
 
 /// Hands over for a task that is about to end as `ran` says. If that is impossible, `ran` becomes an
@@ -62,7 +63,6 @@ pub(crate) fn hand_over(
     ran: &mut Ran,
 ) -> Result<(), Fault> {
     let is_v6 = state.is_at_least(ClusterVersion::V6);
-    let is_cancelled = ran.end == End::Cancelled || row.cancelled && ran.end != End::Complete;
     if !state.is_at_least(ClusterVersion::V2)
         || ran.end == End::Cancelled && !is_v6
         || row.again.is_some()
@@ -82,9 +82,19 @@ pub(crate) fn hand_over(
         _ => row.revision,
     };
     let revision = state.find_revision(row.code, number)?;
-    let Some(RevisionRow { settings, project: Some(project), .. }) = revision.as_deref() else {
-        return Ok(());
-    };
+    revision.map_or(Ok(()), |revision| hand_over_as(state, &revision, (id, row), ran))
+}
+
+/// `hand_over` with the destinations of `revision`.
+pub(super) fn hand_over_as(
+    state: &mut State,
+    revision: &RevisionRow,
+    (id, row): (TaskId, &mut TaskRow),
+    ran: &mut Ran,
+) -> Result<(), Fault> {
+    let RevisionRow { settings, project: Some(project), .. } = revision else { return Ok(()) };
+    let is_v6 = state.is_at_least(ClusterVersion::V6);
+    let is_cancelled = ran.end == End::Cancelled || row.cancelled && ran.end != End::Complete;
     if ran.end == End::Cancelled && settings.scheduling.on_cancel.is_none() {
         return Ok(());
     }
@@ -101,18 +111,14 @@ pub(crate) fn hand_over(
             // A hook gets the job's own arguments, and must outlive the job's family.
             let is_checked = is_hook && is_v6 && unfit::has_fit(row);
             let family = family::passed_on(id, row).filter(|_| !is_hook);
-            let mut options = TaskOptions { is_checked, ..TaskOptions::default() };
-            match row.flow.inherits_key {
-                true => options.inherited_key = row.flow.key.clone(),
-                false => options.key = row.flow.key.clone(),
+            let (mut starter, mut key) =
+                (Starter { family, ..Starter::default() }, row.flow.key.clone());
+            if row.flow.inherits_key {
+                starter.key = std::mem::take(&mut key);
             }
-            let for_task = ForTask {
-                label: row.label.clone(),
-                options,
-                env: Vec::new(),
-                parent: Some(id),
-                family,
-            };
+            let origin = Origin { starter, parent: Some(id), ..Origin::default() };
+            let for_task =
+                ForTask { label: row.label.clone(), key, is_checked, env: Vec::new(), origin };
             let handed = forward(state, &mut project, to, message, for_task)?;
             Ok::<_, Fault>(handed.map(|handed_to| row.handed_to = Some(handed_to)))
         };
@@ -140,9 +146,12 @@ pub(crate) fn hand_over(
         End::TimedOut => ("on_failure", &settings.scheduling.on_failure, "timeout"),
         _ => ("on_failure", &settings.scheduling.on_failure, "error"),
     };
-    if let Some(to) =
+    if let Some(mut to) =
         hook.clone().filter(|_| is_cancelled || !row.cancelled && row.retries_left == 0)
     {
+        if let Destination::Code(task) = &mut to {
+            follow_pool(state, (settings, setting), row, task)?;
+        }
         for message in exhausted(state, (id, row), ran, &fate)? {
             let message = labelled(message, (id, row), (end, Some(&ran.message)), &to);
             if let Err(rejection) = send(state, row, &to, message, true)? {
@@ -152,6 +161,33 @@ pub(crate) fn hand_over(
         }
     }
     state.save_project(&project);
+    Ok(())
+}
+
+/// Moves a job's own hook, which is named `FUNCTION.on_failure` or `FUNCTION.on_cancel`, to the job's
+/// pool. A hook whose default pool differs from its job's has chosen that, and keeps it.
+fn follow_pool(
+    state: &State,
+    (settings, setting): (&CodeSettings, &str),
+    job: &TaskRow,
+    hook: &mut NewTask,
+) -> Result<(), Fault> {
+    let is_own = hook.code.as_str().rsplit_once('.').is_some_and(|(_, last)| last == setting);
+    if !(is_own && hook.pool.is_inherited() && state.is_at_least(ClusterVersion::V7)) {
+        return Ok(());
+    }
+    let Some(code) = state.named_code(job.project, &hook.code)? else { return Ok(()) };
+    let (of_hook, of_job) = (newest(state, &code)?, &settings.scheduling.defaults);
+    let of_hook = &of_hook.settings.scheduling.defaults;
+    // The row of a job that never had its function's settings does not show the default.
+    let pool = match job.flow.unregistered.is_some() && job.flow.inherits_pool {
+        true => of_job.pool_for(PoolName::inherited()),
+        false => job.pool.clone(),
+    };
+    let has_chosen = of_hook.pool.is_some() && of_hook.pool != of_job.pool;
+    if !has_chosen && pool != of_hook.pool_for(PoolName::inherited()) {
+        hook.pool = pool;
+    }
     Ok(())
 }
 

@@ -13,7 +13,6 @@ use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::lineage::{Child, Children};
 use crate::tables::task::{self, TaskRow};
-use crate::tables::task_flow::TaskFlow;
 use crate::tables::task_group::GroupRow;
 use crate::task::family;
 use crate::task_group::lookup::with_id;
@@ -22,33 +21,50 @@ use crate::task_group::lookup::with_id;
 const FIRST_MAX: usize = 10;
 const LISTED_MAX: usize = 20;
 
-/// The task whose token sent the current request.
+/// The task on whose behalf the current request was sent: the writer of an outbox's row, or else the
+/// task whose token sent it.
 pub(crate) fn parent(state: &State) -> Option<TaskId> {
-    state.attempt.filter(|_| state.is_at_least(ClusterVersion::V4)).map(|attempt| attempt.task)
+    match &state.outbox {
+        Some(row) => row.writer,
+        None => state.attempt.filter(|_| state.is_at_least(ClusterVersion::V4)).map(|it| it.task),
+    }
 }
 
-/// Makes a new task a child of the task whose token sent the current request. A task may send the
-/// outbox rows of others, so such a row does not join its family.
-pub(crate) fn adopt(state: &State, child: &mut TaskFlow) -> Result<(), Fault> {
-    child.started_by = parent(state);
-    if child.supersession.number.is_none() && !state.is_outbox_row {
-        child.supersession.family = family::of_starter(state, child.started_by)?;
-    }
-    Ok(())
+/// What a new task gets from the one that starts it.
+#[derive(Clone, Default)]
+pub(crate) struct Starter {
+    pub task: Option<TaskId>,
+    /// For a task that names no key.
+    pub key: Box<str>,
+    /// As `Supersession::family`.
+    pub family: Option<TaskId>,
+    /// As in `OutboxRow`.
+    pub written_at_us: Option<u64>,
+    /// A newer job has replaced that of `family` since the row was written.
+    pub is_superseded: bool,
 }
 
-/// Fills in the key of the task whose token sent the current request, unless the request names
-/// the key to inherit. An outbox row has only what it names, because a task may sweep the rows of
-/// others.
-pub(crate) fn inherit_key(state: &State, inherited_key: &mut Box<str>) -> Result<(), Fault> {
-    if inherited_key.is_empty()
-        && !state.is_outbox_row
-        && let Some(id) = parent(state).filter(|_| state.is_at_least(ClusterVersion::V6))
-        && let Some(row) = state.find_task(id)?
-    {
-        *inherited_key = row.flow.key;
+impl Starter {
+    /// A task may send the outbox rows of others, so a row gets nothing from its sender. It names
+    /// its key itself, because its writer may have left the history.
+    pub fn of_request(state: &State) -> Result<Starter, Fault> {
+        let mut starter = Starter { task: parent(state), ..Starter::default() };
+        if let Some(row) = &state.outbox {
+            starter.written_at_us = Some(row.written_at_us);
+            starter.family = family::of_starter(state, starter.task)?;
+            if let Some(family) = starter.family {
+                starter.is_superseded = family::is_superseded(state, family)?;
+            }
+        } else if let Some(id) = starter.task
+            && !state.is_outbox_row
+            && state.is_at_least(ClusterVersion::V6)
+            && let Some(row) = state.find_task(id)?
+        {
+            starter.family = family::passed_on(id, &row).filter(|_| !row.shares_call());
+            starter.key = row.flow.key;
+        }
+        Ok(starter)
     }
-    Ok(())
 }
 
 /// Records what the current request has created.

@@ -31,7 +31,7 @@ pub(crate) fn find(view: &dyn KvRead, project: u64, id: EarlyId) -> Result<Optio
 
 /// Makes an early id name `task` instead of any other, unless `task` has left the history. If it
 /// has too many, it forgets the oldest that is not its own.
-pub(super) fn attach(state: &mut State, id: Option<EarlyId>, task: TaskId) -> Result<(), Fault> {
+pub(crate) fn attach(state: &mut State, id: Option<EarlyId>, task: TaskId) -> Result<(), Fault> {
     let Some(id) = id else { return Ok(()) };
     let Some(mut row) = state.find_task(task)? else { return Ok(()) };
     match find(&state.rows, row.project, id)? {

@@ -431,7 +431,7 @@ impl History {
         failures::resolve(state, id, &row)?;
         journal::leave(state, id, &row)?;
         stream::life::leave(state, id, &row)?;
-        delete_rows(state, id, row);
+        delete_rows(state, id, row)?;
         self.usage.ended -= 1;
         self.usage.ended_bytes -= bytes;
         self.usage.by_function.tasks -= 1;

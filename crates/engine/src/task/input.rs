@@ -17,6 +17,7 @@ use crate::task::life::Fresh;
 const BATCH: u8 = 1;
 
 /// What follows the payload, encoded. Empty parts take no bytes.
+#[derive(Clone, Default)]
 pub(crate) struct Addendum {
     headers: Vec<u8>,
     context: Vec<u8>,

@@ -37,8 +37,8 @@ use crate::tables::timer::Timer;
 use crate::task::keys::{self, Exit};
 use crate::task::lost::{self, Loss};
 use crate::task::{
-    abort, backoff, by_message, cancel, chain, expiry, family, history, lines, log, once, retry_of,
-    source, spans, suspension, unfit, unique,
+    abort, backoff, by_message, cancel, chain, expiry, family, history, latest, lines, log, once,
+    owed_hooks, retry_of, source, spans, suspension, unfit, unique,
 };
 
 /// A task on its way in.
@@ -544,6 +544,7 @@ pub fn finish(
     }
     let aborted = abort::reason(&row, &ran);
     chain::hand_over(state, code, (id, &mut row), &mut ran)?;
+    owed_hooks::record(state, code, id, &row);
     if let Some(result) = &ran.result {
         row.flow.has_error = result.is_error(ran.end) && state.is_at_least(ClusterVersion::V4);
         row.result_bytes = Some(result.body.len() as u32);
@@ -580,19 +581,23 @@ pub fn finish(
     let job_end = (next.is_none() || next == successor).then_some(ran.end);
     crate::stream::life::ended(state, id, &mut row, job_end)?;
     link::ended(state, id, &row, retry)?;
-    if let Some(reason) = aborted.filter(|_| row.again.is_none() || row.again == successor) {
-        abort::submit(state, code, (id, &mut row), reason)?;
+    if let Some(reason) = aborted.filter(|_| row.again.is_none() || row.again == successor)
+        && let Some(revision) = abort::revision(state, code, &row)?
+    {
+        abort::submit(state, &revision, (id, &mut row), reason)?;
     }
     source::end(state, &mut row, &ran)?;
     state.save_task(id, row.clone());
-    // Its group and its schedule must not wait for a retry that has ended first.
-    row.again = next;
+    // Its group and its schedule must not wait for a retry that has ended first, nor for a
+    // successor, which is another job.
+    row.again = next.filter(|_| next != successor);
     let result = ran.result.as_deref().filter(|_| !row.flow.has_error);
     crate::task_group::members::ended(state, id, &row, result)?;
     if failed && next.is_none() {
         super::children::task_failed(state, id, &row)?;
     }
     overlap::note(state, id, &row);
+    row.again = next;
     history::add(state, id, &row, code.row.policy.ages)
 }
 
@@ -655,7 +660,7 @@ pub(crate) fn delete_payload(state: &mut State, id: TaskId, row: &TaskRow) {
 }
 
 /// Deletes a finished task that has left the history, or one that is being replaced.
-pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
+pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) -> Result<(), Fault> {
     state.rows.delete(Table::Index, task::listed_key(row.project, id));
     state.rows.delete(Table::Row, task::key(id));
     delete_payload(state, id, &row);
@@ -665,5 +670,7 @@ pub(super) fn delete_rows(state: &mut State, id: TaskId, mut row: TaskRow) {
     if row.result_bytes.is_some() {
         state.rows.delete_once(Table::Body, task::result_key(id));
     }
+    owed_hooks::forget(state, id, &row);
     log::forget(state, id, &mut row);
+    latest::forget(state, id, &row)
 }

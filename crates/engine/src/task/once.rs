@@ -60,7 +60,7 @@ fn get(state: &State, project: u64, key: &[u8]) -> Result<Option<Vec<u8>>, Fault
 }
 
 /// The task that was submitted with the same `once`, or the newest job if it has the same `supersede`.
-pub(super) fn find(state: &State, project: u64, task: &NewTask) -> Result<Option<TaskId>, Fault> {
+pub(crate) fn find(state: &State, project: u64, task: &NewTask) -> Result<Option<TaskId>, Fault> {
     let options = &task.options;
     if let Some((number, unique)) = options.supersede.zip(options.unique.as_ref()) {
         let newest = newest_job(state, project, &task.code, &unique.value)?;

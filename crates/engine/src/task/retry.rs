@@ -4,14 +4,15 @@
 //! try of a run with a journal. From cluster version 6 on, no active try is.
 
 use bessemer_model::limits::TASK_RETRIES_MAX;
-use bessemer_model::work::{CodeRef, TaskState, Unique};
+use bessemer_model::permission::DEFAULT_POOL;
+use bessemer_model::work::{TaskState, Unique};
 use bessemer_model::{
     ClusterVersion, Millis, PoolName, ProjectId, Quota, Rejection, TaskId, WorkOutcome,
 };
 
 use crate::apply::work::{OpenCode, bounds, check_pool};
-use crate::code::defaults;
 use crate::code::put::newest;
+use crate::code::{defaults, unknown};
 use crate::fault::{Fault, Refusal};
 use crate::pool::restriction;
 use crate::reference::link;
@@ -19,8 +20,10 @@ use crate::state::State;
 use crate::stats::failures;
 use crate::step::journal::begin_run;
 use crate::step::reopen;
+use crate::tables::code::Registration;
 use crate::tables::journal;
 use crate::tables::task::TaskRow;
+use crate::task::create::Made;
 use crate::task::history;
 use crate::task::life::{Fresh, like, restart};
 use crate::task::submit::{check_room, tell};
@@ -61,8 +64,22 @@ pub(crate) fn apply(
     if keeps_due {
         delay = delay.max(until_due(state, waiting.as_ref().map_or(&row, |(_, found)| found)));
     }
+    let code = match code {
+        Some(code) => code,
+        None => {
+            // No rejection may follow the creation of a placeholder.
+            let inherited = row.flow.inherits_pool.then(|| PoolName::new(DEFAULT_POOL));
+            let pool = pool.as_ref().or(inherited.as_ref()).unwrap_or(&row.pool);
+            restriction::check(state, row.project, pool)?;
+            unknown::open(state, row.project, &row.code_name)?
+        }
+    };
     let mut new = Fresh { delay, ..next_try(state, &code, (task, &row), pool, &quota)? };
     restriction::check(state, row.project, &new.pool)?;
+    if code.row.registration == Registration::Unknown {
+        let inherits_priority = row.flow.unregistered.is_some_and(|it| it.inherits_priority);
+        unknown::mark(state.now(), &mut new, inherits_priority);
+    }
     if let Some(payload) = payload {
         edit::replace_payload(&mut new, payload);
         if let Some((id, found)) = waiting {
@@ -86,21 +103,26 @@ fn is_waiting_retry(row: &TaskRow) -> bool {
     row.retry > 0 && row.attempts.is_empty()
 }
 
+/// The function is `None` if it is still unknown.
 fn check(
     state: &State,
     project: &ProjectId,
     task: TaskId,
     delay: Millis,
     pool: Option<&PoolName>,
-) -> Result<(OpenCode, TaskRow, Quota), Refusal> {
+) -> Result<(Option<OpenCode>, TaskRow, Quota), Refusal> {
     let project = state.project(project)?;
     let row = state.task(&project, task)?;
     bounds(state).check_delay(delay)?;
     pool.map_or(Ok(()), check_pool)?;
     // The placeholder of an unknown function is deleted with its last unfinished task.
     let code = match row.flow.unregistered {
-        Some(_) => state.code_meant(&project, &CodeRef::Name(row.code_name.clone()))?,
-        None => state.code(&project, row.code)?,
+        Some(_) => {
+            let may_wait = state.is_at_least(ClusterVersion::V7);
+            unknown::check_one(state, row.project, &row.code_name, may_wait)?;
+            state.named_code(row.project, &row.code_name)?
+        }
+        None => Some(state.code(&project, row.code)?),
     };
     check_room(state, row.project, 1, u64::from(row.payload_bytes))?;
     link::check(state, row.project, &row.flow.reference)?;
@@ -126,6 +148,11 @@ pub(crate) fn next_try(
         (new.pool, new.flow.inherits_pool) = (pool, false);
     } else if new.flow.inherits_pool {
         new.pool = revision.settings.scheduling.defaults.pool_for(PoolName::inherited());
+    }
+    if row.flow.unregistered.is_some_and(|it| it.inherits_priority)
+        && state.is_at_least(ClusterVersion::V7)
+    {
+        new.priority = revision.settings.scheduling.priority;
     }
     if new.flow.inherits_timeout {
         new.timeout = defaults::timeout(state, code, &revision, quota.inherited_timeout())?;
@@ -190,12 +217,13 @@ fn change(
     // Never with `replace`: an unfinished task of its value has a newer payload.
     let value = Some(row.flow.unique.clone()).filter(|value| !value.is_empty());
     let unique = value.map(|value| Unique { value, ..Unique::default() });
-    let (again, existed) = unique::submit(state, &mut code, new, unique.as_ref())?;
+    let (again, made) = unique::submit(state, &mut code, new, unique.as_ref(), false)?;
+    let existed = made != Made::New;
     state.save_code(&code)?;
     if !existed {
         link::attach(state, (row.project, &row.flow.reference), again, true)?;
+        members::retried(state, &row, again)?;
     }
-    members::retried(state, &row, again)?;
     if let TaskState::Ended(_) = row.state {
         link_again(state, task, row, again)?;
     } else if !existed {

@@ -1,75 +1,111 @@
-//! Submit: makes tasks, all or none. Source: ironworker-v2.md 4.2.
+//! Checks new tasks, and submits them all or none. Source: ironworker-v2.md 4.2.
 //!
 //! Invariant: a task runs the revision that its code had when it was made, unless it is
 //! moved, or delayed for longer than `DELAY_MAX`.
 
 use std::collections::BTreeMap;
 
-use bessemer_model::limits::{LABEL_BYTES_MAX, TASKS_COUNT_MAX};
-use bessemer_model::rejection::{Counted, Named, Quotum};
-use bessemer_model::work::NewTask;
-use bessemer_model::work::reference::NAME_BYTES_MAX;
-use bessemer_model::{
-    ClusterVersion, CodeName, Millis, ProjectId, Quota, Rejection, ScheduleId, TaskId, WorkOutcome,
+use bessemer_model::limits::{
+    CODE_NAME_BYTES_MAX, LABEL_BYTES_MAX, TASKS_COUNT_MAX, WEBHOOK_HEADERS_BYTES_MAX,
 };
+use bessemer_model::rejection::{Counted, Named, Quotum};
+use bessemer_model::work::reference::NAME_BYTES_MAX;
+use bessemer_model::work::{Headers, NewTask, Variables, WayIn};
+use bessemer_model::{ClusterVersion, CodeName, ProjectId, Quota, Rejection, TaskId, WorkOutcome};
 
 use crate::apply::work::{OpenCode, bounds, check_text, submitted};
-use crate::code::defaults::{self, check_trigger_pool, check_trigger_timeout};
-use crate::code::put::newest;
+use crate::code::defaults::{check_trigger_pool, check_trigger_timeout};
 use crate::code::unknown;
-use crate::fault::{Fault, Refusal};
+use crate::fault::Refusal;
 use crate::pool::restriction;
+use crate::queue::check_length;
 use crate::reference::link;
-use crate::state::State;
-use crate::tables::code::Registration;
+use crate::state::{OpenProject, State};
 use crate::tables::lineage::Child;
-use crate::tables::supersede::Supersession;
-use crate::tables::task_flow::TaskFlow;
-use crate::task::life::{Fresh, begin};
-use crate::task::{cancel, children, early_id, expiry, keys, once, retry_of, supersede, unique};
+use crate::task::children::Starter;
+use crate::task::create::{Made, Origin, create};
+use crate::task::input::Addendum;
+use crate::task::{children, early_id, expiry, keys, latest, once, retry_of, supersede, unique};
 
 pub(crate) fn apply(
     state: &mut State,
     project: &ProjectId,
     tasks: Vec<NewTask>,
 ) -> Result<WorkOutcome, Refusal> {
-    let (project, known) = check(state, project, &tasks)?;
+    let project = state.project(project)?;
+    let (count, count_max) = (tasks.len() as u64, TASKS_COUNT_MAX as u64);
+    if !(1..=count_max).contains(&count) {
+        return Err(Rejection::CountOutOfRange { what: Counted::Tasks, count, count_max }.into());
+    }
+    let quota = state.quota(&project);
+    tasks.iter().try_for_each(|task| check_task(state, task, &quota))?;
+    submit(state, &project, tasks, Addendum::default())
+}
+
+/// Submits an HTTP request as a task, which keeps its headers. The API has removed the credentials.
+pub(crate) fn apply_webhook(
+    state: &mut State,
+    project: &ProjectId,
+    mut task: NewTask,
+    headers: &Headers,
+    env: &Variables,
+) -> Result<WorkOutcome, Refusal> {
+    let (project, addendum) = (state.project(project)?, Addendum::new(headers, env, &[]));
+    let quota = state.quota(&project);
+    check_text(Named::WebhookBody, task.payload.len(), quota.webhook_bytes_max as usize)?;
+    check_text(Named::Headers, addendum.len(), WEBHOOK_HEADERS_BYTES_MAX)?;
+    check_options(state, &task, &quota)?;
+    check_way_in(state, &task, WayIn::Submit)?;
+    task.options.accepts_unknown &= state.is_at_least(ClusterVersion::V6);
+    submit(state, &project, vec![task], addendum)
+}
+
+/// For tasks whose payloads and options have passed their checks.
+fn submit(
+    state: &mut State,
+    project: &OpenProject,
+    mut tasks: Vec<NewTask>,
+    addendum: Addendum,
+) -> Result<WorkOutcome, Refusal> {
+    let (number, starter) = (project.row.number, Starter::of_request(state)?);
+    let mut newer = vec![None; tasks.len()];
+    if let Some(written_at_us) = starter.written_at_us {
+        for (task, newer) in tasks.iter_mut().zip(&mut newer) {
+            *newer = latest::take_newer(state, number, task, written_at_us)?;
+        }
+    }
+    let known = check(state, project, &tasks, addendum.len())?;
     let (mut each, mut started) = (Vec::with_capacity(tasks.len()), Vec::new());
-    for (task, known) in tasks.into_iter().zip(known) {
-        let is_child = state.attempt.is_some() && task.options.retry_of.is_none();
-        let early = task.options.early_id;
-        let (id, existed) = match known {
-            Some(id) => (id, true),
-            None => change(state, project, task)?,
+    for ((task, known), newer_at_us) in tasks.into_iter().zip(known).zip(newer) {
+        let is_child = starter.task.is_some() && task.options.retry_of.is_none();
+        let (id, made) = match known {
+            Some(id) => {
+                early_id::attach(state, task.options.early_id, id)?;
+                (id, Made::Merged)
+            }
+            None => {
+                let (starter, addendum) = (starter.clone(), addendum.clone());
+                let origin = Origin { starter, addendum, newer_at_us, ..Origin::default() };
+                create(state, number, task, origin)?
+            }
         };
-        early_id::attach(state, early, id)?;
-        started.extend((is_child && !existed).then_some(Child::Task(id)));
-        each.push((id, existed));
+        started.extend((is_child && made == Made::New).then_some(Child::Task(id)));
+        each.push((id, made != Made::New));
     }
     children::created(state, started)?;
     Ok(tell(each))
 }
 
-/// Gives the project's number and, for each task, the one that its `once`, `supersede` or
-/// `retry_of` finds.
+/// Gives for each task the one that its `once`, `supersede` or `retry_of` finds.
 fn check(
     state: &State,
-    project: &ProjectId,
+    open: &OpenProject,
     tasks: &[NewTask],
-) -> Result<(u64, Vec<Option<TaskId>>), Refusal> {
-    let open = state.project(project)?;
-    let (project, quota) = (open.row.number, state.quota(&open));
-    let (count, count_max) = (tasks.len() as u64, TASKS_COUNT_MAX as u64);
-    if !(1..=count_max).contains(&count) {
-        return Err(Rejection::CountOutOfRange { what: Counted::Tasks, count, count_max }.into());
-    }
+    addendum_bytes: usize,
+) -> Result<Vec<Option<TaskId>>, Refusal> {
     let (mut known, mut without_code) = (Vec::with_capacity(tasks.len()), Vec::new());
-    let mut has_bound = false;
+    let (project, mut has_bound) = (open.row.number, false);
     for task in tasks {
-        check_task(state, task, &quota)?;
-        unique::check(task, bounds(state).delay_max)?;
-        supersede::check(task)?;
-        check_text(Named::Once, task.options.once.len(), NAME_BYTES_MAX)?;
         let code = state.named_code(project, &task.code)?;
         has_bound |= code.as_ref().is_some_and(|code| code.row.policy.unfinished_max.is_some());
         if code.is_none() {
@@ -77,7 +113,7 @@ fn check(
             without_code.push(&task.code);
         }
         known.push(match (once::find(state, project, task)?, code) {
-            (None, Some(code)) => retry_of::check(state, &open, &code, task)?,
+            (None, Some(code)) => retry_of::check(state, open, &code, task)?,
             (found, _) => found,
         });
     }
@@ -86,13 +122,13 @@ fn check(
     let (mut count, mut bytes, mut new) = (0, 0, Vec::new());
     for (task, _) in tasks.iter().zip(&known).filter(|(_, known)| known.is_none()) {
         link::check(state, project, &task.options.reference)?;
-        (count, bytes) = (count + 1, bytes + task.payload.len() as u64);
+        (count, bytes) = (count + 1, bytes + (task.payload.len() + addendum_bytes) as u64);
         // A retry takes the place of the task that submits it.
         new.extend((has_bound && task.options.retry_of.is_none()).then_some(&task.code));
     }
     check_function_room(state, project, new)?;
     check_room(state, project, count, bytes)?;
-    Ok((project, known))
+    Ok(known)
 }
 
 /// Whether the project may have so many more tasks, with payloads of so many bytes in all.
@@ -142,6 +178,9 @@ pub(crate) fn check_options(state: &State, task: &NewTask, quota: &Quota) -> Res
     check_trigger_timeout(task.timeout, quota)?;
     bounds(state).check_delay(task.delay)?;
     expiry::check(task)?;
+    unique::check(task, bounds(state).delay_max)?;
+    supersede::check(task)?;
+    check_text(Named::Once, task.options.once.len(), NAME_BYTES_MAX)?;
     task.options.cost.check().map_err(Rejection::setting)?;
     check_trigger_pool(&task.pool)?;
     keys::check(&task.options.key)?;
@@ -149,53 +188,37 @@ pub(crate) fn check_options(state: &State, task: &NewTask, quota: &Quota) -> Res
     check_text(Named::Label, task.label.len(), LABEL_BYTES_MAX)
 }
 
-/// Returns the task, and whether it existed. An earlier task of the same command may stand for it.
-fn change(state: &mut State, project: u64, mut task: NewTask) -> Result<(TaskId, bool), Fault> {
-    if let Some(id) = once::find(state, project, &task)? {
-        return Ok((id, true));
+/// Refuses the options that have no meaning for a task that is not in a `SubmitTasks`.
+///
+/// Older releases can propose the options that version 7 has allowed, and reject them as
+/// `SettingInvalid`. Replicas must agree on that, so this gate is not in `Command::min_version`.
+pub(crate) fn check_way_in(state: &State, task: &NewTask, way: WayIn) -> Result<(), Rejection> {
+    way.check(task)?;
+    let options = &task.options;
+    if !options.reference.is_empty() {
+        crate::reference::check_name(&options.reference)?;
     }
-    if let Some(winner) = supersede::higher_than(state, project, &task)? {
-        return Ok((supersede::submit_late(state, project, task, winner)?, false));
+    if (options.unique.is_some() || options.has_identity())
+        && !state.is_at_least(ClusterVersion::V7)
+    {
+        return Err(Rejection::setting(
+            "Outside a plain submit, unique, once and reference need cluster version 7. Upgrade \
+             every node, then run `bessemer cluster upgrade`",
+        ));
     }
-    if task.options.supersede.is_some() {
-        // A cancelled task must not supersede another.
-        match link::is_cancelled(state, project, &task.options.reference)? {
-            true => task.options.supersede = None,
-            false => supersede::take_over(state, project, &task)?,
-        }
-    }
-    supersede::make_way(state, project, &task)?;
-    unique::follow_alias(state, project, &mut task)?;
-    let mut code = unknown::open(state, project, &task.code)?;
-    let (unique, parent_id) = (task.options.unique.take(), task.options.retry_of);
-    if parent_id.is_none() {
-        children::inherit_key(state, &mut task.options.inherited_key)?;
-    }
-    let mut new = fresh(state, &code, task)?;
-    children::adopt(state, &mut new.flow)?;
-    let parent = parent_id.map(|id| retry_of::inherit(state, id, &mut new)).transpose()?;
-    if let Some(id) = parent.as_ref().and_then(|parent| parent.again) {
-        return Ok((id, true));
-    }
-    let reference = new.flow.reference.clone();
-    let is_cancelled = link::is_cancelled(state, project, &reference)?;
-    // A cancelled task must not replace another.
-    let unique = unique.filter(|_| parent.is_none() && !is_cancelled);
-    let (id, existed) = unique::submit(state, &mut code, new, unique.as_ref())?;
-    state.save_code(&code)?;
-    if let Some(parent) = parent_id.zip(parent) {
-        retry_of::record(state, parent, id)?;
-    }
-    if existed && unique.is_some_and(|unique| !unique.replace) {
-        link::supersede(state, (project, &reference), None)?;
-    } else {
-        link::attach(state, (project, &reference), id, false)?;
-    }
-    if is_cancelled {
-        let row = state.find_task(id)?.expect("it was just created");
-        cancel::end_queued(state, id, row, "Its reference was cancelled before it was submitted")?;
-    }
-    Ok((id, existed))
+    Ok(())
+}
+
+/// Checks the task of a trigger or a callback, which is created later. Its code need not exist.
+pub(crate) fn check_template(
+    state: &State,
+    project: &OpenProject,
+    task: &NewTask,
+    way: WayIn,
+) -> Result<(), Rejection> {
+    check_length(Named::CodeName, task.code.as_str(), CODE_NAME_BYTES_MAX)?;
+    check_way_in(state, task, way)?;
+    check_options(state, task, &state.quota(project))
 }
 
 /// The outcome for these tasks, each with whether it existed before.
@@ -206,72 +229,4 @@ pub(crate) fn tell(tasks: Vec<(TaskId, bool)>) -> WorkOutcome {
     } else {
         submitted(ids)
     }
-}
-
-/// Makes a task of the code's newest revision; `None` when there is no such code any more.
-pub(crate) fn make(
-    state: &mut State,
-    project: u64,
-    task: NewTask,
-    schedule: Option<ScheduleId>,
-    slot: Option<Millis>,
-) -> Result<Option<TaskId>, Fault> {
-    let Some(mut code) = state.named_code(project, &task.code)? else { return Ok(None) };
-    let new = Fresh { schedule, slot, ..fresh(state, &code, task)? };
-    let id = begin(state, &mut code, new)?;
-    state.save_code(&code)?;
-    Ok(Some(id))
-}
-
-/// A task of the code's newest revision, on its way in.
-pub(crate) fn fresh(state: &State, code: &OpenCode, task: NewTask) -> Result<Fresh, Fault> {
-    let revision = newest(state, code)?;
-    let timeout = defaults::timeout(state, code, &revision, task.timeout)?;
-    let settings = &revision.settings;
-    let is_v3 = state.is_at_least(ClusterVersion::V3);
-    let inherits_key = task.options.key.is_empty() && !task.options.inherited_key.is_empty();
-    let flow = TaskFlow {
-        key: if inherits_key { task.options.inherited_key } else { task.options.key },
-        inherits_key,
-        reference: task.options.reference,
-        once: task.options.once,
-        early_id: task.options.early_id,
-        supersession: Supersession {
-            number: task.options.supersede,
-            is_remembered: task.options.supersede.is_some(),
-            ..Supersession::default()
-        },
-        cost: task.options.cost,
-        is_checked: task.options.is_checked,
-        expires_at: task.options.expires.map(|after| state.now().after(after)),
-        inherits_pool: is_v3 && task.pool.is_inherited(),
-        inherits_timeout: is_v3 && task.timeout.is_inherited(),
-        ..TaskFlow::default()
-    };
-    let mut new = Fresh {
-        payload: task.payload,
-        header_bytes: 0,
-        context_bytes: 0,
-        parent: None,
-        revision: code.row.revision,
-        priority: task.priority.unwrap_or(settings.scheduling.priority),
-        timeout,
-        delay: task.delay,
-        pool: settings.scheduling.defaults.pool_for(task.pool),
-        resources: settings.program.resources(),
-        label: task.label,
-        retries: settings.scheduling.retries(),
-        retry_delay: settings.scheduling.retry_delay,
-        retry: 0,
-        original: None,
-        schedule: None,
-        slot: None,
-        source: None,
-        trace: task.trace,
-        flow,
-    };
-    if code.row.registration == Registration::Unknown {
-        unknown::mark(state.now(), &mut new, task.priority.is_none());
-    }
-    Ok(new)
 }

@@ -29,7 +29,9 @@ pub(crate) fn hand_over(
         && row.flow.supersession.revoked.is_none();
     let Some(task) = successor.filter(|_| is_complete) else { return Ok(row) };
     let code = state.code_of(&row)?;
-    if let Some((project, name)) = abort::handler(state, &code, &row)? {
+    if let Some(revision) = abort::revision(state, &code, &row)?
+        && let Some((project, name)) = abort::handler(state, &revision, &row)?
+    {
         let sender = state.attempt.replace(AttemptId { task: id, number });
         let submitted = submit::apply(state, &project.id, vec![(*task).clone()]);
         state.attempt = sender;
@@ -38,9 +40,9 @@ pub(crate) fn hand_over(
             Err(Refusal::Fault(fault)) => return Err(fault),
             Err(Refusal::Rejected(_)) => {}
         }
-        if let Some(target) = state.named_code(row.project, &name)? {
+        if state.named_code(row.project, &name)?.is_some() {
             let (payload, reference) = (payload(id, &task), reference(state, row.project, &task)?);
-            abort::create(state, &project, target, (id, &mut row), payload, reference)?;
+            abort::create(state, &project, name, (id, &mut row), payload, reference)?;
             return Ok(row);
         }
     }

@@ -13,7 +13,8 @@ use crate::reference::link;
 use crate::state::State;
 use crate::tables::supersede::Revoked;
 use crate::tables::task::TaskRow;
-use crate::task::{cancel, children, family, life, once, submit, unique};
+use crate::task::create::{self, Origin};
+use crate::task::{cancel, family, life, once, unique};
 
 pub(super) fn check(task: &NewTask) -> Result<(), Rejection> {
     let options = &task.options;
@@ -47,6 +48,7 @@ pub(super) fn submit_late(
     state: &mut State,
     project: u64,
     mut task: NewTask,
+    origin: Origin,
     winner: TaskId,
 ) -> Result<TaskId, Fault> {
     let value = task.options.unique.take().expect("it was checked").value;
@@ -56,9 +58,7 @@ pub(super) fn submit_late(
     }
     let (mut code, reference) =
         (unknown::open(state, project, &task.code)?, task.options.reference.clone());
-    children::inherit_key(state, &mut task.options.inherited_key)?;
-    let mut new = submit::fresh(state, &code, task)?;
-    children::adopt(state, &mut new.flow)?;
+    let mut new = create::fresh(state, &code, task, origin)?;
     new.flow.supersession.is_remembered = false;
     let id = life::begin(state, &mut code, new)?;
     state.save_code(&code)?;

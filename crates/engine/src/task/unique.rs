@@ -8,13 +8,14 @@ use bessemer_model::limits::{
 };
 use bessemer_model::units::TimeSpan;
 use bessemer_model::work::{NewTask, TaskState, Unique};
-use bessemer_model::{CodeName, Millis, Rejection, TaskId};
+use bessemer_model::{ClusterVersion, CodeName, Millis, Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 
 use crate::apply::work::OpenCode;
-use crate::code::aliases;
+use crate::code::{aliases, unknown};
 use crate::fault::Fault;
 use crate::reference::link;
+use crate::schedule::overlap;
 use crate::state::State;
 use crate::stats::tasks as stats;
 use crate::step::journal;
@@ -23,8 +24,10 @@ use crate::tables::number_at;
 use crate::tables::supersede::Supersession;
 use crate::tables::task::{self, TaskRow};
 use crate::tables::timer::Timer;
+use crate::task::create::Made;
 use crate::task::life::{self, Fresh};
 use crate::task::{expiry, family, once};
+use crate::task_group::members;
 
 /// Checks the options of a submitted task, whose delay may be up to `limit`.
 pub(crate) fn check(task: &NewTask, limit: Millis) -> Result<(), Rejection> {
@@ -43,33 +46,18 @@ pub(crate) fn check(task: &NewTask, limit: Millis) -> Result<(), Rejection> {
     Err(Rejection::setting(why))
 }
 
-/// Refuses a unique value or an identity for a task that is not submitted directly.
-pub(crate) fn check_absent(task: &NewTask) -> Result<(), Rejection> {
-    if task.options.early_id.is_some() {
-        return Err(Rejection::setting("Only a task that is submitted directly can have early_id"));
-    }
-    if task.options.has_identity() {
-        let why = "Only a task that is submitted directly can have reference, once or retry_of";
-        return Err(Rejection::setting(why));
-    }
-    if task.options.supersede.is_some() {
-        return Err(Rejection::setting(
-            "Only a task that is submitted directly can have supersede",
-        ));
-    }
-    let why = "Only a submitted task can be unique. For a schedule, set overlap";
-    task.options.unique.as_ref().map_or(Ok(()), |_| Err(Rejection::setting(why)))
-}
-
-/// Creates `new`, unless an unfinished task stands for it. Returns that task, and whether it
-/// existed. The caller saves the code.
+/// Creates `new`, unless an unfinished task stands for it. The caller saves the code.
+///
+/// A task that `is_late` has the newest arguments already, so it overwrites no task. With `replace`,
+/// it still follows one that has been assigned.
 pub(crate) fn submit(
     state: &mut State,
     code: &mut OpenCode,
     mut new: Fresh,
     unique: Option<&Unique>,
-) -> Result<(TaskId, bool), Fault> {
-    let Some(unique) = unique else { return Ok((life::begin(state, code, new)?, false)) };
+    is_late: bool,
+) -> Result<(TaskId, Made), Fault> {
+    let Some(unique) = unique else { return Ok((life::begin(state, code, new)?, Made::New)) };
     new.flow.unique = unique.value.clone();
     if let Some(id) = newest(state, code, &unique.value)? {
         let row = find(state, id)?;
@@ -78,17 +66,18 @@ pub(crate) fn submit(
             let mut usage = state.work_usage(row.project)?;
             usage.deduplicated += 1;
             state.save_work_usage(row.project, usage);
-            if unique.replace {
-                new.delay = bounded_delay(state.now(), &row, new.delay, unique.delay_max);
-                link::supersede(state, (row.project, &row.flow.reference), Some(id))?;
-                replace(state, code, id, row, new)?;
+            if !unique.replace || is_late {
+                return Ok((id, Made::Merged));
             }
-            return Ok((id, true));
+            new.delay = bounded_delay(state.now(), &row, new.delay, unique.delay_max);
+            link::supersede(state, (row.project, &row.flow.reference), Some(id))?;
+            replace(state, code, id, row, new)?;
+            return Ok((id, Made::Replaced));
         }
         assert!(row.flow.after.is_none(), "a successor has not been assigned");
         new.flow.after = Some(id);
     }
-    Ok((life::begin(state, code, new)?, false))
+    Ok((life::begin(state, code, new)?, Made::New))
 }
 
 /// The newest unfinished task of a function's value.
@@ -98,7 +87,11 @@ pub(super) fn unfinished(
     name: &CodeName,
     value: &str,
 ) -> Result<Option<(TaskId, TaskRow)>, Fault> {
-    let Some(code) = state.named_code(project, name)? else { return Ok(None) };
+    let code = match state.named_code(project, name)? {
+        None if state.is_at_least(ClusterVersion::V7) => unknown::find(state, project, name)?,
+        code => code,
+    };
+    let Some(code) = code else { return Ok(None) };
     newest(state, &code, value)?.map(|id| Ok((id, find(state, id)?))).transpose()
 }
 
@@ -146,6 +139,11 @@ fn replace(
     stats::before_change(state, row.project)?;
     journal::leave(state, id, &row)?;
     stream::life::leave(state, id, &row)?;
+    // The job that a group or a schedule was waiting for ends here.
+    members::ended(state, id, &row, None)?;
+    if row.schedule != new.schedule {
+        overlap::note(state, id, &row);
+    }
     // Earlier tries still point to it.
     new.flow.job = row.flow.job;
     family::leave(state, id, &row);
@@ -169,6 +167,8 @@ fn replace(
         (row.payload_bytes, row.retries_left) = (new.payload.len() as u32, new.retries);
         (row.timeout, row.label, row.trace) = (new.timeout, new.label, new.trace);
         (row.retry, row.original) = (0, None);
+        (row.header_bytes, row.context_bytes) = (new.header_bytes, new.context_bytes);
+        (row.schedule, row.slot) = (new.schedule, new.slot);
         expiry::disarm(state, id, &row);
         once::forget(state, &row);
         row.flow = new.flow;
@@ -186,7 +186,7 @@ fn replace(
     state.save_work_usage(row.project, usage);
     new.flow.after = row.flow.after;
     let created_at = row.created_at;
-    life::delete_rows(state, id, row);
+    life::delete_rows(state, id, row)?;
     life::begin_as(state, code, id, created_at, new).map(drop)
 }
 

@@ -12,7 +12,7 @@ use bessemer_model::rejection::{Counted, Named, Quotum, Timed};
 use bessemer_model::work::task_group::{
     GroupOutcome, GroupRef, GroupState, MemberCounts, NewGroup, NewMember, TaskGroupId,
 };
-use bessemer_model::work::{Bounds, CodeRef};
+use bessemer_model::work::{Bounds, CodeRef, WayIn};
 use bessemer_model::{Rejection, TaskId};
 use bessemer_seam::kv::{KvRead, Table};
 use bessemer_seam::mutants::{self, Mutant};
@@ -27,12 +27,14 @@ use crate::json;
 use crate::pool::restriction;
 use crate::push::settings::check_destination;
 use crate::queue::check_time;
+use crate::reference::link;
 use crate::state::{OpenProject, State};
 use crate::tables::lineage::Child;
 use crate::tables::number_at;
 use crate::tables::task_group::{self as keys, GroupRow, Identity};
-use crate::task::submit::{check_room, check_task};
-use crate::task::{children, family};
+use crate::task::children::Starter;
+use crate::task::submit::{check_room, check_task, check_way_in};
+use crate::task::{children, early_id, family};
 use crate::task_group::lookup::{member, named, usage_in};
 
 pub(super) fn create(
@@ -42,7 +44,7 @@ pub(super) fn create(
     members: Vec<NewMember>,
     seal: bool,
 ) -> Result<GroupOutcome, Refusal> {
-    check_settings(state, &new, seal)?;
+    check_settings(state, project, &new, seal)?;
     check_members(state, project, &members)?;
     let parent = Parent::of_request(state)?;
     let identities = identify(state, Scope::Creation, &members)?;
@@ -83,14 +85,19 @@ pub(super) fn add(
     Ok(change(state, OpenGroup::of(row), members, identities, seal)?)
 }
 
-fn check_settings(state: &State, new: &NewGroup, seal: bool) -> Result<(), Rejection> {
+fn check_settings(
+    state: &State,
+    project: &OpenProject,
+    new: &NewGroup,
+    seal: bool,
+) -> Result<(), Rejection> {
     check_text(Named::TaskGroupName, new.name.len(), TASK_GROUP_NAME_BYTES_MAX)?;
     // Escaped, the payload must fit a message, or a gRPC response with the task.
     let is_message = matches!(new.then, Some(Destination::Queue(_)));
     let bounds = if is_message { Bounds::V3 } else { bounds(state) };
     bounds.check_payload(new.payload.as_bytes())?;
     check_time(Timed::SealWithin, new.seal_within, TASK_GROUP_SEAL_MIN, DELAY_MAX)?;
-    new.then.iter().try_for_each(check_destination)?;
+    new.then.iter().try_for_each(|to| check_destination(state, project, to, WayIn::Callback))?;
     crate::task::keys::check(&new.callback_options.inherited_key)?;
     // The name is used in URL paths and in an environment variable.
     Err(Rejection::setting(match &*new.name {
@@ -124,11 +131,7 @@ fn check_members(
     let quota = state.quota(project);
     for NewMember { name, task } in members {
         check_text(Named::MemberName, name.len(), TASK_GROUP_NAME_BYTES_MAX)?;
-        if task.options.unique.is_some() {
-            let why = "A member of a task group cannot be unique. Give it a member name instead";
-            return Err(Rejection::setting(why).into());
-        }
-        crate::task::unique::check_absent(task)?;
+        check_way_in(state, task, WayIn::Member)?;
         check_task(state, task, &quota)?;
     }
     restriction::check_tasks(state, project.row.number, members.iter().map(|member| &member.task))
@@ -146,8 +149,13 @@ fn check_same(state: &State, row: &GroupRow, new: &NewGroup) -> Result<(), Refus
 }
 
 fn check_new(state: &State, project: &OpenProject, new: &NewGroup) -> Result<(), Refusal> {
-    if let Some(Destination::Code { code, .. }) = &new.then {
-        unknown::check_one(state, project, code, new.callback_options.accepts_unknown)?;
+    if let Some(Destination::Code(task)) = &new.then {
+        unknown::check_one(
+            state,
+            project.row.number,
+            &task.code,
+            new.callback_options.accepts_unknown,
+        )?;
     }
     let active = usage_in(&state.rows, project.row.number)?.active;
     check_quota(Quotum::TaskGroups, active.groups + 1, TASK_GROUPS_MAX)?;
@@ -176,6 +184,7 @@ fn check_additions(
             } else {
                 codes.insert(&task.code);
             }
+            link::check(state, number, &task.options.reference)?;
             new.push(&task.code);
             count += 1;
             bytes += task.payload.len() as u64;
@@ -245,8 +254,9 @@ fn existing(
 }
 
 fn begin(state: &mut State, project: &OpenProject, mut new: NewGroup) -> Result<OpenGroup, Fault> {
-    if let Some(Destination::Code { .. }) = new.then {
-        children::inherit_key(state, &mut new.callback_options.inherited_key)?;
+    let inherited_key = &mut new.callback_options.inherited_key;
+    if inherited_key.is_empty() && matches!(new.then, Some(Destination::Code(_))) {
+        *inherited_key = Starter::of_request(state)?.key;
     }
     let id = TaskGroupId(state.next_number()?);
     if !new.payload.is_empty() {
@@ -280,6 +290,7 @@ fn begin(state: &mut State, project: &OpenProject, mut new: NewGroup) -> Result<
         callback_options: new.callback_options,
         family: family::of_starter(state, children::parent(state))?,
         revoked: None,
+        members_key: "".into(),
     }))
 }
 
@@ -291,10 +302,17 @@ fn change(
     seal: bool,
 ) -> Result<GroupOutcome, Fault> {
     let (id, mut tasks) = (group.row.id, Vec::with_capacity(given.len()));
+    let (starter, mut begun) = (Starter::of_request(state)?, Vec::new());
     for (new, identity) in given.into_iter().zip(identities.each) {
         tasks.push(match existing(state, id, identity)? {
-            Some(task) => task,
-            None => members::add(state, &mut group.row, new, identity)?,
+            Some(task) => {
+                early_id::attach(state, new.task.options.early_id, task)?;
+                task
+            }
+            None => {
+                begun.push(members::add(state, &mut group.row, new, identity, starter.clone())?);
+                begun.last().expect("it was just added").id
+            }
         });
     }
     for (digest, occurrences) in identities.occurrences {
@@ -304,5 +322,6 @@ fn change(
         group.row.state = GroupState::Sealed;
     }
     group.save(state)?;
+    begun.into_iter().try_for_each(|task| task.finish(state).map(drop))?;
     Ok(GroupOutcome { id, created: false, tasks })
 }

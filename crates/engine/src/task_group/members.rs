@@ -15,33 +15,35 @@ use crate::fault::Fault;
 use crate::state::State;
 use crate::tables::task::{HandedTo, TaskRow};
 use crate::tables::task_group::{self as keys, GroupRow, Identity, MemberRow};
-use crate::task::life::begin;
-use crate::task::submit::fresh;
+use crate::task::children::Starter;
+use crate::task::create::{self, Begun, Origin};
 use crate::task_group::lookup::{member, usage_in, with_id};
 
-/// Creates a checked member and its task. The caller saves the group.
+/// Creates a checked member and its task. The caller saves the group, and then finishes the task.
 pub(super) fn add(
     state: &mut State,
     group: &mut GroupRow,
-    mut new: NewMember,
+    new: NewMember,
     identity: Option<Identity>,
-) -> Result<TaskId, Fault> {
-    let (id, index) = (group.id, group.counts.total());
-    let mut code = crate::code::unknown::open(state, group.project, &new.task.code)?;
-    crate::task::children::inherit_key(state, &mut new.task.options.inherited_key)?;
-    let mut task = fresh(state, &code, new.task)?;
-    crate::task::children::adopt(state, &mut task.flow)?;
-    task.flow.group =
-        Some(Box::new(GroupLink { id, name: group.name.clone(), member: Some(index) }));
-    let task = begin(state, &mut code, task)?;
-    state.save_code(&code)?;
-    if !group.codes.contains(&code.row.name) {
-        group.codes.push(code.row.name.clone());
+    starter: Starter,
+) -> Result<Begun, Fault> {
+    let (index, code, options) = (group.counts.total(), new.task.code.clone(), &new.task.options);
+    if state.is_at_least(ClusterVersion::V7) && group.then.is_some() {
+        let keys = [&options.key, &options.inherited_key, &starter.key];
+        let key = keys.into_iter().find(|key| !key.is_empty());
+        let shared = key.filter(|key| index == 0 || **key == group.members_key);
+        group.members_key = shared.cloned().unwrap_or_default();
+    }
+    let link = GroupLink { id: group.id, name: group.name.clone(), member: Some(index) };
+    let origin = Origin { starter, group: Some(link), ..Origin::default() };
+    let task = create::begin(state, group.project, new.task, origin)?;
+    if !group.codes.contains(&code) {
+        group.codes.push(code.clone());
     }
     let row = MemberRow {
         name: new.name,
-        code: code.row.name,
-        task,
+        code,
+        task: task.id,
         state: MemberState::Pending,
         message: "".into(),
         result_bytes: None,

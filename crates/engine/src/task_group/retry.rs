@@ -82,8 +82,13 @@ pub(super) fn check(
     if source.retry.is_unsealed || &*source.message == NOT_SEALED {
         return refuse("was never sealed, so it may lack members");
     }
-    if let Some(Destination::Code { code, .. }) = &source.then {
-        unknown::check_one(state, project, code, source.callback_options.accepts_unknown)?;
+    if let Some(Destination::Code(task)) = &source.then {
+        unknown::check_one(
+            state,
+            source.project,
+            &task.code,
+            source.callback_options.accepts_unknown,
+        )?;
     }
     let (active, counts) = (lookup::usage_in(&state.rows, source.project)?.active, source.counts);
     check_quota(Quotum::TaskGroups, active.groups + 1, TASK_GROUPS_MAX)?;
@@ -287,6 +292,7 @@ fn rerun(
         new.flow.group = link;
         let again = begin(state, &mut code, new)?;
         state.save_code(&code)?;
+        crate::reference::link::attach(state, (row.project, &row.flow.reference), again, true)?;
         reopen::mark(state, (latest, &row), again)?;
         link_again(state, latest, row, again)?;
         latest = again;

@@ -72,6 +72,7 @@ mod task_limits;
 mod transcripts;
 mod unique;
 mod unit;
+mod ways_in;
 mod words;
 mod work;
 mod work_words;

@@ -22,6 +22,10 @@ fn tasks(world: &World) -> Vec<TaskView> {
 }
 
 pub fn look(world: &World, words: &[&str]) -> Option<String> {
+    if let ["timeout-of", task] = words {
+        let task = tasks(world).into_iter().find(|it| it.id.0 == world.number_of(task));
+        return Some(task.unwrap().timeout.to_string());
+    }
     let ["revisions", code] = words else { return None };
     let code = CodeId(world.number_of(code));
     let own = tasks(world).into_iter().rev().filter(|task| task.code == code);

@@ -1,6 +1,7 @@
 //! Random requests from a seed, over few queues, keys and times, so that they meet each other.
 
 use bessemer_model::work::MessageTask;
+use bessemer_model::work::NewTask;
 use bessemer_model::{
     CodeName, Command, DeadLetterPatch, Handle, Held, MessageId, Millis, NewMessage, OrderingKey,
     Outcome, PoolName, ProjectId, QueueName, QueuePatch, QueueWorker, Quota, QuotaPatch, Request,
@@ -319,9 +320,11 @@ impl Operations {
             worker: match self.chance.below(8) {
                 0 => Some(WorkerPatch::Remove),
                 1..=2 => Some(WorkerPatch::Set(QueueWorker {
-                    code: CodeName::new(self.chance.pick(&CODES)),
-                    pool: PoolName::new("default"),
-                    timeout: Millis(5_000),
+                    task: Box::new(NewTask {
+                        pool: PoolName::new("default"),
+                        timeout: Millis(5_000),
+                        ..NewTask::of(CodeName::new(self.chance.pick(&CODES)))
+                    }),
                     batch: None,
                 })),
                 _ => None,

@@ -1,17 +1,30 @@
 //! Transcript words for outboxes.
 //!
 //! ```text
+//! row NAME[/HASH] WRITTEN_AT [by=t1] [caller=KEY] submit …      sends a row
 //! outbox-deleted KEY...              reports keys whose rows are deleted
 //! outbox-status NAME WAITING REFUSED [continuous]
 //! ```
 
 use bessemer_engine::read_outbox::statuses;
-use bessemer_model::work::outbox::{OutboxReport, OutboxStatus, STATUSES_MAX};
-use bessemer_model::{Millis, ProjectId, WorkCommand};
+use bessemer_model::work::outbox::{OutboxReport, OutboxRow, OutboxStatus, STATUSES_MAX};
+use bessemer_model::{Millis, ProjectId, TaskId, WorkCommand};
 
 use crate::leftovers::say_all;
-use crate::words::number;
+use crate::words::{millis, number};
 use crate::world::World;
+
+/// Also returns the words of its command.
+pub fn row<'a>(world: &World, written: &str, words: &'a [&'a str]) -> (OutboxRow, &'a [&'a str]) {
+    let (own, rest) = words.split_at(words.iter().take_while(|it| it.contains('=')).count());
+    let given = |name| own.iter().find_map(|word| word.strip_prefix(name));
+    let row = OutboxRow {
+        written_at_us: millis(written).0 * 1_000,
+        writer: given("by=").map(|name| TaskId(world.number_of(name))),
+        caller_key: given("caller=").map(Into::into),
+    };
+    (row, rest)
+}
 
 pub fn command(words: &[&str]) -> Option<WorkCommand> {
     let mut report = OutboxReport::default();

@@ -24,6 +24,7 @@ use bessemer_model::push::{
 use bessemer_model::route::{
     EventFormat, FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme,
 };
+use bessemer_model::work::NewTask;
 use bessemer_model::{
     AlertId, Attribute, CodeName, DeadLetterReason, Extras, Metadata, Millis, PoolName, Position,
     QueueName, QueuePatch, QueueSettings, Rejection, RoutingCommand, TaskId, TraceContext,
@@ -56,13 +57,18 @@ fn trace_words(trace: &TraceContext) -> String {
     format!("^trace={}", trace.trace_id()[0])
 }
 
-/// `>queue` or `>>code`.
+/// `>queue` or `>>code`. `>>code[+5s@key]` has the options of a submit's word.
 pub fn destination(word: &str) -> Destination {
     match word.strip_prefix(">>") {
+        Some(code) if code.ends_with(']') => {
+            let (code, options) = code.trim_end_matches(']').split_once('[').unwrap();
+            let task = crate::work_words::task(code, options);
+            Destination::Code(Box::new(NewTask { timeout: Millis::INHERITED, ..task }))
+        }
         Some(code) => {
             // `>>code/` inherits the pool.
             let (code, pool) = code.strip_suffix('/').map_or((code, "default"), |code| (code, ""));
-            Destination::Code { code: CodeName::new(code), pool: PoolName::new(pool) }
+            Destination::code(CodeName::new(code), PoolName::new(pool))
         }
         None => Destination::Queue(QueueName::new(long(&word[1..]))),
     }
@@ -175,7 +181,7 @@ pub fn command(world: &World, words: &[&str]) -> Option<RoutingCommand> {
                 key: key(method, path),
                 target: match destination(to) {
                     Destination::Queue(queue) => RouteTarget::Queue(queue),
-                    Destination::Code { code, pool } => {
+                    Destination::Code(mut task) => {
                         let wait = millis(option("wait=").unwrap_or("1s"));
                         let reply = option("reply=").map(|body| FixedReply {
                             body: long(body).into(),
@@ -184,7 +190,8 @@ pub fn command(world: &World, words: &[&str]) -> Option<RoutingCommand> {
                         let event_format =
                             EventFormat::ALL.into_iter().find(|it| rest.contains(&it.name()));
                         let timeout = Millis(60_000);
-                        RouteTarget::Code { code, pool, timeout, wait, reply, event_format }
+                        task.timeout = timeout;
+                        RouteTarget::Code { task, wait, reply, event_format }
                     }
                 },
                 auth: option("secret=").map_or(RouteAuth::Token, |secret| RouteAuth::Signature {

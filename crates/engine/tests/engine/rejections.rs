@@ -600,7 +600,7 @@ fn workers_of_queues_are_refused_in_this_order() {
             ("itself as dead letters", "put n dead=n worker=%0", "DeadLetterLoop"),
             ("empty code", "put n worker=%0/%0<0", "LengthOutOfRange CodeName"),
             ("long code", "put n worker=n%256/%0<0", "LengthOutOfRange CodeName"),
-            ("long pool", "put n worker=gone/p%65<0", "LengthOutOfRange PoolName"),
+            ("long pool", "put n worker=gone/p%65", "LengthOutOfRange PoolName"),
             ("no time", "put n worker=gone<999ms", "TimeOutOfRange TaskTimeout"),
             ("long time", "put n worker=gone<86401s", "TimeOutOfRange TaskTimeout"),
             ("unknown code", "quota queues=0 / put n worker=gone", "CodeMissing"),

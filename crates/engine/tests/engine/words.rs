@@ -17,6 +17,7 @@
 //! ```
 
 use bessemer_engine::read;
+use bessemer_model::work::NewTask;
 use bessemer_model::{
     BootCount, ClusterCommand, ClusterVersion, CodeName, Command, DeadLetterPatch, EgressCommand,
     Handle, Held, LaneSeq, MessageId, Millis, NewMessage, NodeId, OrderingKey, Origin, PoolName,
@@ -150,6 +151,13 @@ fn request(world: &World, words: &[&str]) -> Request {
             let mut request = request(world, rest);
             let attempt = security_words::attempt(world, attempt);
             origin(world, &mut request).attempt = Some(attempt);
+            request
+        }
+        ["row", name, written, rest @ ..] => {
+            let (row, rest) = crate::outbox_words::row(world, written, rest);
+            let key = format!("bessemer-outbox:{name}");
+            let mut request = request(world, &[&["key", &key], rest].concat());
+            origin(world, &mut request).outbox = Some(row);
             request
         }
         ["ironmq", rest @ ..] => {
@@ -404,9 +412,12 @@ fn patch(world: &World, words: &[&str]) -> QueuePatch {
                 let (worker, timeout) = cut(worker, '<');
                 let (code, pool) = cut(worker, '/');
                 patch.worker = Some(WorkerPatch::Set(QueueWorker {
-                    code: CodeName::new(long(code)),
-                    pool: PoolName::new(pool.map_or("default".into(), long)),
-                    timeout: timeout.map_or(Millis::from_secs(60), crate::default_words::timeout),
+                    task: Box::new(NewTask {
+                        pool: PoolName::new(pool.map_or("default".into(), long)),
+                        timeout: timeout
+                            .map_or(Millis::from_secs(60), crate::default_words::timeout),
+                        ..NewTask::of(CodeName::new(long(code)))
+                    }),
                     batch: batch.map(|batch| number(batch) as u32),
                 }));
             }

@@ -9,7 +9,7 @@
 //! submit hello a b+5s c!high d/gpu             + delay, ! priority, / pool, ~ expiry
 //! cancel t1   progress t1 50 half   again t1 [after 5s]
 //! hook hello a [name=value …]                  a webhook request   input t1: what its worker gets
-//! pause-schedule s1   resume-schedule s1   run-schedule s1
+//! pause-schedule s1   resume-schedule s1   run-schedule s1   erase-schedule s1
 //! host a 2 [stack …]   engine a 2              a join that reports no containers, or containers
 //! handlers a 2   code hello warm [handler=a.f] [min=1]   standby   report … running 5+3 cold
 //! schedule hello a from 60s [every 60s] [until 5m] [times 3] [skip|replace|queue] [late never|all]
@@ -181,6 +181,9 @@ pub fn command(world: &World, words: &[&str]) -> Option<WorkCommand> {
         },
         ["unschedule", schedule] => {
             WorkCommand::CancelSchedule { schedule: ScheduleId(world.number_of(schedule)) }
+        }
+        ["erase-schedule", schedule] => {
+            WorkCommand::DeleteSchedule { schedule: ScheduleId(world.number_of(schedule)) }
         }
         ["plan"] => WorkCommand::PlanSlots { plans: Vec::new() },
         ["plan", schedule, after, slots @ ..] => WorkCommand::PlanSlots {

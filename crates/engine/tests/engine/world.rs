@@ -3,6 +3,7 @@
 //! Messages are named m1, m2, … and reservations r1, r2, … in the order in which they appear.
 
 use bessemer_engine::{Applied, Engine, Fault, PartResult, Told, encode_batch, encode_part, read};
+use bessemer_model::work::NewTask;
 use bessemer_model::{
     BootCount, Effect, GroupId, LaneSeq, LogIndex, MessageId, Millis, NodeId, Outcome, ProjectId,
     QueueName, QueueSettings, QueueWorker, Rejection, Request, ReservationId,
@@ -408,7 +409,8 @@ fn settings_words(settings: &QueueSettings) -> String {
     if let Some(dead_letter) = &settings.dead_letter {
         text += &format!(", dead after {} to {}", dead_letter.max_reservations, dead_letter.queue);
     }
-    if let Some(QueueWorker { code, pool, timeout, batch }) = &settings.worker {
+    if let Some(QueueWorker { task, batch }) = &settings.worker {
+        let NewTask { code, pool, timeout, .. } = &**task;
         text += &format!(", worker {code} in {pool} for {} s", timeout.0 / 1000);
         text.extend(batch.map(|batch| format!(", batch {batch}")));
     }

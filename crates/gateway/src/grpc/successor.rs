@@ -12,7 +12,7 @@ use bessemer_model::{AttemptId, Quota};
 use bessemer_service::{Service, ServiceError};
 use bessemer_wire_core::v1::SubmitTasksRequest;
 
-use crate::handlers::tasks::new_task;
+use crate::handlers::new_task::new_task;
 use crate::json;
 use crate::respond::Refusal;
 

@@ -1,9 +1,9 @@
 //! Codes: look, list, pause, delete; their packages. New revisions are in `revisions.rs`.
 
+use super::new_task::shown_destination;
 use std::sync::Arc;
 
 use axum::body::Body;
-use bessemer_model::push::Destination;
 use bessemer_model::work::{CodeRef, CodeSettings, RevisionPolicy};
 use bessemer_model::{CodeName, Rejection};
 use bessemer_service::{CodeView, RevisionView, Service, ServiceError, StoredPackage};
@@ -82,14 +82,6 @@ fn shown(cx: &Context, mut settings: CodeSettings) -> v1::CodeSettings {
             .flat_map(|volumes| volumes.mounts.iter().map(ToString::to_string))
             .collect(),
     }
-}
-
-pub(super) fn shown_destination(destination: Destination) -> v1::TaskDestination {
-    let (queue, code, pool) = match destination {
-        Destination::Queue(queue) => (queue.to_string(), String::new(), String::new()),
-        Destination::Code { code, pool } => (String::new(), code.to_string(), pool.to_string()),
-    };
-    v1::TaskDestination { queue, code, pool }
 }
 
 fn checksum(digest: Option<[u8; 32]>) -> String {

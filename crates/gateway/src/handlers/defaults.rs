@@ -24,16 +24,21 @@ impl Context {
     pub(super) fn show_destinations(&self, settings: &mut CodeSettings) {
         let own = &mut settings.scheduling;
         for to in [&mut own.on_success, &mut own.on_failure, &mut own.on_cancel] {
-            if let Some(Destination::Code { code, pool }) = to {
-                self.show_trigger(code, pool, None);
+            if let Some(Destination::Code(task)) = to {
+                self.show_trigger(&task.code, &mut task.pool, None);
             }
         }
     }
 
     pub(super) fn shown_worker(&self, worker: QueueWorker) -> v1::QueueWorker {
-        let QueueWorker { code, mut pool, mut timeout, batch } = worker;
-        self.show_trigger(&code, &mut pool, Some(&mut timeout));
-        let timeout_ms = timeout.unless_inherited();
-        v1::QueueWorker { code: code.to_string(), pool: pool.to_string(), timeout_ms, batch }
+        let QueueWorker { mut task, batch } = worker;
+        self.show_trigger(&task.code, &mut task.pool, Some(&mut task.timeout));
+        v1::QueueWorker {
+            code: task.code.to_string(),
+            pool: task.pool.to_string(),
+            timeout_ms: task.timeout.unless_inherited(),
+            batch,
+            task: super::new_task::shown_options(*task),
+        }
     }
 }

@@ -6,11 +6,37 @@ use bessemer_model::{CodeName, Millis};
 use bessemer_service::{Invocation, PendingInvocation};
 use bessemer_wire_core::v1::{self, GetInvocationRequest, GetTaskResultRequest, InvokeCodeRequest};
 
-use super::tasks::{new_task, shown_state};
+use super::new_task::{new_task, with_short_fields};
+use super::tasks::shown_state;
 use super::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::results::content_type;
+
+/// The request's `task`, with its other fields applied.
+pub(crate) fn task_of(request: InvokeCodeRequest) -> Result<v1::NewTask, Refusal> {
+    let mut task =
+        with_short_fields(request.task, &request.code, &request.pool, request.timeout_ms);
+    if !task.payload.is_empty() {
+        return Err(Refusal::Bad("The request supplies the payload. Remove it from task".into()));
+    }
+    for (field, short) in [
+        (&mut task.label, request.label),
+        (&mut task.key, request.key),
+        (&mut task.traceparent, request.traceparent),
+        (&mut task.tracestate, request.tracestate),
+    ] {
+        if !short.is_empty() {
+            *field = short;
+        }
+    }
+    if request.priority != 0 {
+        task.priority = request.priority;
+    }
+    task.accept_unknown |= request.accept_unknown;
+    task.payload = request.payload;
+    Ok(task)
+}
 
 /// Submits the task.
 pub(crate) async fn start(
@@ -18,23 +44,9 @@ pub(crate) async fn start(
     request: InvokeCodeRequest,
     headers: Headers,
 ) -> Result<PendingInvocation, Refusal> {
-    let task = v1::NewTask {
-        code: request.code,
-        payload: request.payload,
-        priority: request.priority,
-        timeout_ms: request.timeout_ms,
-        delay_ms: 0,
-        pool: request.pool,
-        label: request.label,
-        key: request.key,
-        accept_unknown: request.accept_unknown,
-        traceparent: request.traceparent,
-        tracestate: request.tracestate,
-        ..Default::default()
-    };
-    let task = new_task(task, &cx.service.quota(&cx.project)?)?;
-    super::payloads::check(cx, &task.code, &task.payload)?;
     let wait = request.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis);
+    let task = new_task(task_of(request)?, &cx.service.quota(&cx.project)?)?;
+    super::payloads::check(cx, &task.code, &task.payload)?;
     Ok(cx.service.invoke(&cx.caller, &cx.project, task, headers, wait, cx.key()).await?)
 }
 

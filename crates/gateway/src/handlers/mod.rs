@@ -27,6 +27,7 @@ mod lineage;
 mod logins;
 mod messages;
 pub(crate) mod metadata;
+pub(crate) mod new_task;
 mod notifications;
 mod options;
 mod outbox;

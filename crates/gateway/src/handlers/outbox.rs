@@ -9,7 +9,7 @@ use bessemer_wire_core::v1::{
 };
 use futures_util::future::join_all;
 
-use super::tasks::new_task;
+use super::new_task::{new_task, sender};
 use super::{Handled, Handler};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
@@ -26,13 +26,13 @@ impl Handler for SendOutboxRowsRequest {
             return Err(Refusal::Bad(why));
         }
         let (quota, mut valid) = (cx.service.quota(&cx.project)?, Vec::new());
-        for OutboxSubmit { key, tasks } in self.submits {
+        for OutboxSubmit { key, tasks, outbox } in self.submits {
             let tasks: Result<Vec<_>, _> =
                 tasks.into_iter().map(|it| new_task(it, &quota)).collect();
-            valid.extend(tasks.ok().map(|tasks| (key, tasks)));
+            valid.extend(tasks.ok().map(|tasks| (key, tasks, sender(&cx.caller, outbox))));
         }
-        let results = join_all(valid.into_iter().map(|(key, tasks)| async move {
-            cx.service.submit_each(&cx.caller, &cx.project, tasks, Some(&key)).await.map(|_| key)
+        let results = join_all(valid.into_iter().map(|(key, tasks, caller)| async move {
+            cx.service.submit_each(&caller, &cx.project, tasks, Some(&key)).await.map(|_| key)
         }));
         let mut results = results.await;
         // If the caller may submit none of them, the request itself is refused.

@@ -1,10 +1,13 @@
 //! Push queues: their settings, their subscribers, and the status of a message.
 
+use super::new_task::{asked_task, code_destination};
 use bessemer_model::limits::PUSH_CONCURRENCY_DEFAULT;
 use bessemer_model::push::{
-    PushKind, PushPatch, PushSettings, PushState, Subscriber, SubscribersPatch, WebhookId,
+    Destination, PushKind, PushPatch, PushSettings, PushState, Subscriber, SubscribersPatch,
+    WebhookId,
 };
-use bessemer_model::{Millis, QueueName, QueueSettings};
+use bessemer_model::work::{NewTask, WayIn};
+use bessemer_model::{Millis, PoolName, QueueName, QueueSettings};
 use bessemer_service::{LastAttempt, PushStatus, SubscriberView};
 use bessemer_wire_core::v1::{
     self, AddSubscribersRequest, GetPushStatusRequest, GetPushStatusResponse,
@@ -37,8 +40,45 @@ impl Handler for AddSubscribersRequest {
         if self.subscribers.is_empty() {
             return Err(Refusal::Bad("subscribers is empty; give at least one".into()));
         }
-        change(cx, self.queue, SubscribersPatch::Add(subscribers(self.subscribers)?)).await
+        let queue = QueueName::new(self.queue.as_str());
+        let current = cx.service.current_settings(&cx.caller, &cx.project, &queue).await?;
+        let current = current.and_then(|settings| settings.push);
+        let omits_secret = self.subscribers.iter().map(|given| given.signing_secret.is_none());
+        let omits_secret = Vec::from_iter(omits_secret);
+        let mut given = subscribers(self.subscribers)?;
+        for (new, omits_secret) in given.iter_mut().zip(omits_secret) {
+            let Some(known) = current.as_ref().and_then(|push| push.named(&new.name)) else {
+                continue;
+            };
+            if omits_secret && has_scheme(new, "http") {
+                new.signing_secret.clone_from(&known.signing_secret);
+            }
+            keep_task(new, known);
+        }
+        change(cx, self.queue, SubscribersPatch::Add(given)).await
     }
+}
+
+fn has_scheme(subscriber: &Subscriber, start: &str) -> bool {
+    subscriber.url.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start))
+}
+
+/// Gives a subscriber that starts tasks, and names no options for them, those of its namesake.
+pub(crate) fn keep_task(new: &mut Subscriber, known: &Subscriber) {
+    if new.local.is_none() && has_scheme(new, "ironworker:") {
+        new.local = own_task(known).map(|task| Destination::Code(Box::new(task)));
+    }
+}
+
+/// The subscriber's task, if it has options that its URL does not show.
+fn own_task(subscriber: &Subscriber) -> Option<NewTask> {
+    let to = subscriber.local.as_ref()?;
+    let mut task = to.task()?.clone();
+    // The only parameter of such a URL is the pool.
+    if subscriber.url.contains('=') {
+        task.pool = PoolName::inherited();
+    }
+    (to.needs_version_7() || !task.pool.is_inherited()).then_some(task)
 }
 
 impl Handler for ReplaceSubscribersRequest {
@@ -134,6 +174,8 @@ pub(super) async fn push_patch(
 
 fn subscribers(given: Vec<v1::Subscriber>) -> Result<Vec<Subscriber>, Refusal> {
     let one = |given: v1::Subscriber| {
+        // The service replaces this with the function that the URL names.
+        let task = given.task.map(|task| v1::NewTask { code: given.url.clone(), ..task });
         Ok(Subscriber {
             headers: headers(given.headers),
             concurrency: given.concurrency.unwrap_or(PUSH_CONCURRENCY_DEFAULT),
@@ -141,6 +183,7 @@ fn subscribers(given: Vec<v1::Subscriber>) -> Result<Vec<Subscriber>, Refusal> {
             signing_secret: given.signing_secret.filter(|name| !name.is_empty()).map(Into::into),
             delivered_on_202: given.delivered_on_202,
             is_paused: given.paused,
+            local: task.map(|task| code_destination(task, WayIn::Trigger)).transpose()?,
             webhook_id: match listed("webhook_id", given.webhook_id)? {
                 Some(v1::WebhookId::Unique) => Some(WebhookId::Unique),
                 Some(v1::WebhookId::MessageId) => Some(WebhookId::MessageId),
@@ -188,6 +231,7 @@ fn shown_subscriber(subscriber: &Subscriber) -> v1::Subscriber {
         signing_secret: subscriber.signing_secret.as_deref().map(str::to_owned),
         delivered_on_202: Some(subscriber.is_delivered_on_202()),
         paused: subscriber.is_paused,
+        task: own_task(subscriber).map(asked_task),
         webhook_id: match subscriber.has_unique_ids() {
             true => v1::WebhookId::Unspecified.into(),
             false => v1::WebhookId::MessageId.into(),

@@ -53,7 +53,7 @@ fn entry(found: &QueueStats, blocked: BoundedCount) -> Entry {
         activity: Some(activity(found)),
         r#type: shown_type(settings).into(),
         dead_letter_queue: dead_letters.map(QueueName::to_string),
-        worker_code: settings.worker.as_ref().map(|worker| worker.code.to_string()),
+        worker_code: settings.worker.as_ref().map(|worker| worker.task.code.to_string()),
         buried: Some(found.buried),
         failed: found.failed,
         paused: settings.options.pause.is_some(),

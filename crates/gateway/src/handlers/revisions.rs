@@ -2,16 +2,17 @@
 //!
 //! Invariant: a package is validated before any of it is stored, so a bad one replaces nothing.
 
+use super::new_task::destination;
+use bessemer_model::work::WayIn;
 use std::collections::BTreeSet;
 
-use bessemer_model::push::Destination;
 use bessemer_model::security::check_secret_name;
 use bessemer_model::work::cause::RETRY_DELAY_MAX_DEFAULT;
 use bessemer_model::work::{
     CodeRef, CodeSettings, Cpus, DeviceRequest, Program, RevisionPolicy, Scheduling, TaskDefaults,
     Upload, Volumes,
 };
-use bessemer_model::{CodeName, Millis, ProjectId, QueueName, Rejection, ScopedAction, runtimes};
+use bessemer_model::{CodeName, Millis, ProjectId, Rejection, ScopedAction, runtimes};
 use bessemer_package::{Entry, Start};
 use bessemer_service::{Freshness, Keep, NewRevision, PackageChange, Revised, ServiceError};
 use bessemer_wire_core::v1::{
@@ -77,13 +78,16 @@ fn settings(given: v1::CodeSettings, project: &ProjectId) -> Result<CodeSettings
             priority: priority(given.priority)?.unwrap_or_default(),
             on_success: given
                 .on_success
-                .map(|given| destination("on_success", given))
+                .map(|given| destination("on_success", given, WayIn::Trigger))
                 .transpose()?,
             on_failure: given
                 .on_failure
-                .map(|given| destination("on_failure", given))
+                .map(|given| destination("on_failure", given, WayIn::Trigger))
                 .transpose()?,
-            on_cancel: given.on_cancel.map(|given| destination("on_cancel", given)).transpose()?,
+            on_cancel: given
+                .on_cancel
+                .map(|given| destination("on_cancel", given, WayIn::Trigger))
+                .transpose()?,
             aliases: given.aliases.into_iter().map(CodeName::new).collect(),
             warm_min: given.warm_min,
             architecture: architecture.transpose().map_err(Refusal::Bad)?,
@@ -104,21 +108,6 @@ fn settings(given: v1::CodeSettings, project: &ProjectId) -> Result<CodeSettings
         },
         ..CodeSettings::default()
     })
-}
-
-pub(super) fn destination(
-    setting: &str,
-    given: v1::TaskDestination,
-) -> Result<Destination, Rejection> {
-    match (given.queue.as_str(), given.code.as_str(), given.pool.as_str()) {
-        (queue, "", "") if !queue.is_empty() => Ok(Destination::Queue(QueueName::new(queue))),
-        ("", code, name) if !code.is_empty() => {
-            Ok(Destination::Code { code: CodeName::new(code), pool: pool(name) })
-        }
-        _ => Err(Rejection::setting(format!(
-            "{setting} needs either a queue, or a code with an optional pool"
-        ))),
-    }
 }
 
 /// Refuses settings that do not say what to run, or say it twice.

@@ -1,10 +1,12 @@
 //! Routes: put, list, delete. `routed` serves them.
 
+use super::new_task::{shown_options, trigger, with_short_fields};
 use bessemer_model::limits::{INVOKE_WAIT_DEFAULT, ROUTE_RATE_DEFAULT};
 use bessemer_model::route::{
     EventFormat, FixedReply, Route, RouteAuth, RouteKey, RouteTarget, SignatureScheme,
 };
-use bessemer_model::{CodeName, Millis, QueueName, Quota, Rejection};
+use bessemer_model::work::WayIn;
+use bessemer_model::{Millis, QueueName, Quota, Rejection};
 use bessemer_wire_core::v1::{
     self, DeleteRouteRequest, DeleteRouteResponse, HttpRoute, ListRoutesRequest,
     ListRoutesResponse, PutRouteRequest, RouteSettings,
@@ -12,7 +14,7 @@ use bessemer_wire_core::v1::{
 use http::HeaderName;
 
 use super::{Handled, Handler, listed};
-use crate::names::{escaped, pool};
+use crate::names::escaped;
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::routed::PREFIX;
@@ -38,7 +40,8 @@ fn key(method: &str, path: &str) -> RouteKey {
 }
 
 fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> {
-    let is_for_code = !given.pool.is_empty() || given.timeout_ms.or(given.wait_ms).is_some();
+    let task = with_short_fields(given.task.clone(), &given.code, &given.pool, given.timeout_ms);
+    let is_for_code = task != v1::NewTask::default() || given.wait_ms.is_some();
     let content_type = given.reply_content_type.as_str();
     let reply = match given.reply.as_deref() {
         Some(body) => Some(FixedReply { body: body.into(), content_type: content_type.into() }),
@@ -47,17 +50,17 @@ fn target(given: &RouteSettings, quota: &Quota) -> Result<RouteTarget, Refusal> 
     };
     let named = listed::<v1::EventFormat>("event_format", given.event_format)?;
     let event_format = FORMATS.iter().find(|(name, _)| Some(*name) == named).map(|(_, it)| *it);
-    match (given.code.as_str(), given.queue.as_str()) {
+    match (task.code.as_str(), given.queue.as_str()) {
         ("", "") => invalid("A route needs a target. Set code or queue"),
-        (code, "") => Ok(RouteTarget::Code {
-            code: CodeName::new(code),
-            pool: pool(&given.pool),
-            timeout: quota.trigger_timeout(given.timeout_ms.map(Millis)),
+        (_, "") => Ok(RouteTarget::Code {
+            task: trigger(task, WayIn::Trigger, quota)?,
             wait: given.wait_ms.map_or(INVOKE_WAIT_DEFAULT, Millis),
             reply,
             event_format,
         }),
-        ("", _) if is_for_code => invalid("A route to a queue has no pool, timeout_ms or wait_ms"),
+        ("", _) if is_for_code => {
+            invalid("A route to a queue has no pool, timeout_ms, wait_ms or task")
+        }
         ("", _) if reply.is_some() => invalid("A route to a queue has no reply"),
         ("", _) if event_format.is_some() => invalid("A route to a queue has no event_format"),
         ("", queue) => Ok(RouteTarget::Queue(QueueName::new(queue))),
@@ -107,12 +110,14 @@ fn shown(cx: &Context, route: Route) -> HttpRoute {
     };
     match route.target {
         RouteTarget::Queue(queue) => settings.queue = queue.to_string(),
-        RouteTarget::Code { code, mut pool, mut timeout, wait, reply, event_format } => {
+        RouteTarget::Code { mut task, wait, reply, event_format } => {
             let named = FORMATS.iter().find(|(_, known)| Some(*known) == event_format);
             settings.event_format = named.map_or(0, |(name, _)| (*name).into());
-            cx.show_trigger(&code, &mut pool, Some(&mut timeout));
-            (settings.code, settings.pool) = (code.to_string(), pool.to_string());
-            (settings.timeout_ms, settings.wait_ms) = (timeout.unless_inherited(), Some(wait.0));
+            cx.show_trigger(&task.code, &mut task.pool, Some(&mut task.timeout));
+            (settings.code, settings.pool) = (task.code.to_string(), task.pool.to_string());
+            (settings.timeout_ms, settings.wait_ms) =
+                (task.timeout.unless_inherited(), Some(wait.0));
+            settings.task = shown_options(*task);
             if let Some(FixedReply { body, content_type }) = reply {
                 settings.reply = Some(body.into());
                 settings.reply_content_type = content_type.into();

@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::{PREVIEW_RUNS_DEFAULT, PREVIEW_RUNS_MAX};
 use bessemer_model::work::{CatchUp, NewSchedule, Overlap, SchedulePatch, Timetable};
-use bessemer_model::{CodeName, Millis, PoolName, Quota, ScheduleId};
+use bessemer_model::{Millis, Quota, ScheduleId};
 use bessemer_service::{ScheduleView, UpcomingRun, parse_cron};
 use bessemer_wire_core::v1::{
     self, CancelScheduleRequest, CancelScheduleResponse, CreateSchedulesRequest,
@@ -13,11 +13,11 @@ use bessemer_wire_core::v1::{
     UpdateScheduleResponse,
 };
 
+use super::new_task::{asked_task, is_option, patched, trigger};
 use super::pages::cut;
-use super::tasks::{asked_task, new_task};
 use super::{Handled, Handler};
-use super::{last_of_full, listed, page, priority};
-use crate::names::{moment, number, pool};
+use super::{last_of_full, listed, page};
+use crate::names::{moment, number};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 
@@ -94,23 +94,13 @@ fn catch_up(given: i32) -> Result<Option<CatchUp>, Refusal> {
 
 fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Refusal> {
     let task = given.task.ok_or_else(|| Refusal::Bad("A schedule requires a task".to_owned()))?;
-    if !task.traceparent.is_empty() {
-        let why = "The runs of a schedule belong to no trace. Remove traceparent from its task";
-        return Err(Refusal::Bad(why.to_owned()));
-    }
-    if !task.inherited_key.is_empty() {
-        return Err(Refusal::Bad("A schedule inherits no key. Use key instead".to_owned()));
-    }
-    if task.accept_unknown {
-        let why = "A schedule needs an existing function. Remove accept_unknown from its task";
-        return Err(Refusal::Bad(why.to_owned()));
-    }
+    let timetable = timetable(given.every_ms.map(Millis), given.cron.as_deref(), &given.time_zone)?;
     Ok(NewSchedule {
         name: given.name.into(),
         requested_start: None,
-        task: new_task(task, quota)?,
+        task: *trigger(task, timetable.way_in(), quota)?,
         start: moment("start_at_ms", given.start_at_ms)?.unwrap_or(Millis::ZERO),
-        timetable: timetable(given.every_ms.map(Millis), given.cron.as_deref(), &given.time_zone)?,
+        timetable,
         end: moment("end_at_ms", given.end_at_ms)?,
         runs_max: given.runs_max,
         overlap: overlap(given.overlap)?.unwrap_or_default(),
@@ -118,24 +108,15 @@ fn new_schedule(given: v1::NewSchedule, quota: &Quota) -> Result<NewSchedule, Re
     })
 }
 
-fn schedule_patch(
+fn patched_schedule(
     given: PatchScheduleRequest,
-    old: &ScheduleView,
+    old: ScheduleView,
     quota: &Quota,
-) -> Result<SchedulePatch, Refusal> {
+) -> Result<NewSchedule, Refusal> {
     let (task, every) = (given.task.unwrap_or_default(), given.every_ms.map(Millis));
     let (cron, time_zone) = (given.cron.as_deref(), given.time_zone.as_deref());
     let mut patch = SchedulePatch {
         name: given.name.into(),
-        code: task.code.map(CodeName::new),
-        payload: task.payload.map(Into::into),
-        priority: priority(task.priority)?.map(Some),
-        timeout: task.timeout_ms.map(|given| quota.trigger_timeout(Some(Millis(given)))),
-        delay: task.delay_ms.map(Millis),
-        pool: task.pool.as_deref().map(pool),
-        label: task.label.map(Into::into),
-        key: task.key.map(Into::into),
-        expires: task.expires_ms.map(|after| Some(Millis(after))),
         start: moment("start_at_ms", given.start_at_ms)?,
         timetable: changed_timetable(&old.asked.timetable, every, cron, time_zone)?,
         end: moment("end_at_ms", given.end_at_ms)?.map(Some),
@@ -147,18 +128,15 @@ fn schedule_patch(
         let was_given = match name.as_str() {
             "end_at_ms" => patch.end.replace(None).is_some(),
             "runs_max" => patch.runs_max.replace(None).is_some(),
-            "priority" => patch.priority.replace(None).is_some(),
-            "pool" => patch.pool.replace(PoolName::inherited()).is_some(),
-            "timeout_ms" => patch.timeout.replace(quota.inherited_timeout()).is_some(),
-            "expires_ms" => patch.expires.replace(None).is_some(),
+            name if is_option(name) => false,
             "repeat" => {
                 patch.start = patch.start.or(old.next);
                 patch.timetable.replace(Timetable::Once).is_some()
             }
             _ => {
                 let why = format!(
-                    "clear contains {name:.32}; allowed values are end_at_ms, runs_max, priority, \
-                     pool, timeout_ms, expires_ms and repeat"
+                    "clear contains {name:.32}; allowed values are end_at_ms, runs_max, repeat, \
+                     and the options of the task, such as priority, pool, timeout_ms and unique"
                 );
                 return Err(Refusal::Bad(why));
             }
@@ -167,7 +145,9 @@ fn schedule_patch(
             return Err(Refusal::Bad(format!("{name} cannot be both set and cleared")));
         }
     }
-    Ok(patch)
+    let asked = patch.apply_to(old.asked);
+    let cleared = given.clear.iter().map(String::as_str).filter(|name| is_option(name));
+    Ok(NewSchedule { task: patched(asked.task, task, cleared, quota)?, ..asked })
 }
 
 /// As it was asked for.
@@ -250,7 +230,8 @@ impl Handler for ListSchedulesRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let previous = resolve_given(cx, &self.previous).await?;
         let page = page(previous, self.per_page)?;
-        let found = cx.service.schedules(&cx.caller, &cx.project, &page, cx.freshness).await?;
+        let key = Some(self.key.as_str()).filter(|key| !key.is_empty());
+        let found = cx.service.schedules(&cx.caller, &cx.project, key, &page, cx.freshness).await?;
         let next = last_of_full(&page, &found).map(|last| last.id.to_string());
         let mut schedules = found.into_iter().map(|view| schedule(cx, view)).collect();
         let next = cut(cx.response_bytes_max, &mut schedules).map(|last| last.id.clone()).or(next);
@@ -285,8 +266,7 @@ impl Handler for PatchScheduleRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let id = resolve(cx, &self.schedule).await?;
         let old = cx.service.schedule_to_update(&cx.caller, &cx.project, id).await?;
-        let patch = schedule_patch(self, &old, &cx.service.quota(&cx.project)?)?;
-        let asked = patch.apply_to(old.asked);
+        let asked = patched_schedule(self, old, &cx.service.quota(&cx.project)?)?;
         super::payloads::check(cx, &asked.task.code, &asked.task.payload)?;
         cx.service.update_schedule(&cx.caller, &cx.project, id, asked, cx.key()).await?;
         Ok(UpdateScheduleResponse {})
@@ -358,5 +338,13 @@ impl Handler for CancelScheduleRequest {
         let id = resolve(cx, &self.schedule).await?;
         cx.service.cancel_schedule(&cx.caller, &cx.project, id, cx.key()).await?;
         Ok(CancelScheduleResponse {})
+    }
+}
+
+impl Handler for v1::DeleteScheduleRequest {
+    async fn handle(self, cx: &Context) -> Handled<Self> {
+        let id = resolve(cx, &self.schedule).await?;
+        cx.service.delete_schedule(&cx.caller, &cx.project, id, cx.key()).await?;
+        Ok(v1::DeleteScheduleResponse {})
     }
 }

@@ -1,6 +1,9 @@
 //! Between the protocol's types and the words of the model.
 
+use super::new_task::{trigger, with_short_fields};
+use bessemer_model::QueueWorker;
 use bessemer_model::alert::AlertsPatch;
+use bessemer_model::work::WayIn;
 use bessemer_model::{
     DeadLetterPatch, Handle, Millis, NewMessage, OrderingKey, Outcome, QueueName, QueuePatch,
     QueueSettings, ReservedMessage, WorkerPatch,
@@ -12,7 +15,7 @@ use super::alerts::{rules, shown_alerts};
 use super::metadata::{extras, shown_metadata};
 use super::options::{message_options, options_patch, shown_options};
 use super::push::{push_patch, shown_push, shown_type};
-use crate::names::{NO_MESSAGE, queue_worker, reservation_id};
+use crate::names::{NO_MESSAGE, reservation_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::trace_context;
@@ -122,7 +125,9 @@ pub(super) async fn patch(
         }
         Some(WorkerChange::Worker(set)) => {
             let quota = cx.service.quota(&cx.project)?;
-            Some(queue_worker(set.code, Some(set.pool), set.timeout_ms, set.batch, &quota))
+            let task = with_short_fields(set.task, &set.code, &set.pool, set.timeout_ms);
+            let task = trigger(task, WayIn::QueueWorker, &quota)?;
+            Some(WorkerPatch::Set(QueueWorker { task, batch: set.batch }))
         }
     };
     let alerts = given.replace_alerts.map(|all| rules(all.alerts)).transpose()?;

@@ -5,17 +5,17 @@ use std::str::FromStr;
 use bessemer_model::limits::{
     TASK_GROUP_PAGE_DEFAULT, TASK_GROUP_PAGE_MAX, TASK_GROUP_SEAL_DEFAULT,
 };
+use bessemer_model::work::WayIn;
 use bessemer_model::work::task_group::{
     CallbackOptions, GroupOutcome, GroupRef, GroupState, MemberState, NewGroup, NewMember,
     TaskGroupCommand, TaskGroupId,
 };
 use bessemer_model::{CodeName, Millis, TaskId};
-use bessemer_service::{GroupRow, MemberQuery, MemberView};
+use bessemer_service::{Caller, GroupRow, MemberQuery, MemberView};
 use bessemer_wire_core::v1::{self, TaskGroup, TaskGroupMemberState, TaskGroupState};
 
-use super::codes::shown_destination;
-use super::revisions::destination;
-use super::tasks::{handed_to, new_task, times};
+use super::new_task::{destination, new_task, sender, shown_destination};
+use super::tasks::{handed_to, times};
 use super::{Handled, Handler, listed, page};
 use crate::arguments;
 use crate::names::number;
@@ -38,19 +38,20 @@ fn new_members(
 /// For a command whose response has the group. A repeated request may find it deleted.
 async fn change(
     cx: &Context,
+    caller: &Caller,
     name: &str,
     command: TaskGroupCommand,
 ) -> Result<(GroupOutcome, TaskGroup), Refusal> {
     let (outcome, row) =
-        cx.service.change_task_group(&cx.caller, &cx.project, command, cx.key()).await?;
+        cx.service.change_task_group(caller, &cx.project, command, cx.key()).await?;
     Ok((outcome, shown(row.ok_or_else(|| GroupRef::named(name).missing())?)))
 }
 
 impl Handler for v1::CreateTaskGroupRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
-        let group = NewGroup {
+        let mut group = NewGroup {
             name: self.name.as_str().into(),
-            then: self.then.map(|given| destination("then", given)).transpose()?,
+            then: None,
             payload: self.then_payload.into(),
             callback_on_success: self.callback_on_success,
             seal_within: self.seal_within_ms.map_or(TASK_GROUP_SEAL_DEFAULT, Millis),
@@ -60,11 +61,15 @@ impl Handler for v1::CreateTaskGroupRequest {
                 inherited_key: self.then_inherited_key.into(),
             },
         };
+        if let Some(given) = self.then {
+            group.set_callback(destination("then", given, WayIn::Callback)?);
+        }
+        let caller = sender(&cx.caller, self.outbox);
         let (members, seal) = (new_members(cx, self.tasks)?, self.seal);
         let all_accept = members.iter().all(|member| member.task.options.accepts_unknown);
         let command = TaskGroupCommand::Create { group, members, seal };
         let (outcome, group) =
-            change(cx, &self.name, command).await.map_err(|error| match error {
+            change(cx, &caller, &self.name, command).await.map_err(|error| match error {
                 // If it is the callback that is missing, `accept_unknown` does not help.
                 Refusal::Service(error) if !all_accept => Refusal::of_submit(error),
                 error => error,
@@ -80,7 +85,7 @@ impl Handler for v1::AddTaskGroupMembersRequest {
         let command = TaskGroupCommand::Add { group, members, seal: self.seal };
         let (outcome, _) = cx
             .service
-            .change_task_group(&cx.caller, &cx.project, command, cx.key())
+            .change_task_group(&sender(&cx.caller, self.outbox), &cx.project, command, cx.key())
             .await
             .map_err(Refusal::of_submit)?;
         let ids = outcome.tasks.iter().map(TaskId::to_string).collect();
@@ -92,21 +97,21 @@ impl Handler for v1::SealTaskGroupRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let group = GroupRef::named(&self.group);
         let command = TaskGroupCommand::Add { group, members: Vec::new(), seal: true };
-        Ok(change(cx, &self.group, command).await?.1)
+        Ok(change(cx, &cx.caller, &self.group, command).await?.1)
     }
 }
 
 impl Handler for v1::CancelTaskGroupRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let command = TaskGroupCommand::Cancel { group: GroupRef::named(&self.group) };
-        Ok(change(cx, &self.group, command).await?.1)
+        Ok(change(cx, &cx.caller, &self.group, command).await?.1)
     }
 }
 
 impl Handler for v1::RetryTaskGroupRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
         let command = TaskGroupCommand::Retry { group: GroupRef::named(&self.group) };
-        let (outcome, group) = change(cx, &self.group, command).await?;
+        let (outcome, group) = change(cx, &cx.caller, &self.group, command).await?;
         Ok(v1::RetryTaskGroupResponse { group: Some(group), created: outcome.created })
     }
 }

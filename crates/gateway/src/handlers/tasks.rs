@@ -1,13 +1,8 @@
 //! Tasks: submit, look, cancel, run again; where their time went.
 
-use std::collections::BTreeMap;
-
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::Cost;
-use bessemer_model::work::{
-    CodeRef, End, NewTask, Resource, RetryHint, TaskOptions, TaskState, Unique, failure,
-};
-use bessemer_model::{CodeName, Millis, PoolName, ProjectId, Quota, Rejection, TaskId};
+use bessemer_model::work::{CodeRef, End, NewTask, Resource, RetryHint, TaskState, failure};
+use bessemer_model::{Millis, PoolName, ProjectId, Rejection, TaskId};
 use bessemer_service::{
     AttemptView, Caller, Freshness, HandedTo, Part, RunnerView, Service, Spent, TaskView,
     WorkerSupply,
@@ -18,77 +13,12 @@ use bessemer_wire_core::v1::{
     SubmitTasksRequest, SubmitTasksResponse, Task, TaskPart,
 };
 
+use super::new_task::{new_task, sender, shown_limit_costs};
+use super::shown_priority;
 use super::{Handled, Handler};
-use super::{priority, shown_priority};
-use crate::names::{pool, task_id};
 use crate::pipeline::Context;
 use crate::respond::Refusal;
 use crate::trace_context;
-
-/// A task as it was asked for.
-pub(crate) fn new_task(given: v1::NewTask, quota: &Quota) -> Result<NewTask, Refusal> {
-    let unique = Unique {
-        value: given.unique.as_str().into(),
-        replace: given.replace,
-        delay_max: given.delay_max_ms.map(Millis),
-    };
-    let unique = Some(unique).filter(|unique| *unique != Unique::default());
-    let early_id = (!given.early_id.is_empty()).then(|| given.early_id.parse()).transpose();
-    let why = "early_id must be ea and 22 hexadecimal digits in lower case";
-    let limit_costs = BTreeMap::from_iter(given.limit_costs);
-    Ok(NewTask {
-        code: CodeName::new(given.code),
-        payload: given.payload.into(),
-        priority: priority(given.priority)?,
-        timeout: quota.trigger_timeout(given.timeout_ms.map(Millis)),
-        delay: Millis(given.delay_ms),
-        pool: pool(&given.pool),
-        label: given.label.into(),
-        trace: trace_context::of_fields(&given.traceparent, &given.tracestate)?,
-        options: TaskOptions {
-            key: given.key.into(),
-            unique,
-            expires: given.expires_ms.map(Millis),
-            reference: given.reference.into(),
-            once: given.once.into(),
-            retry_of: (!given.retry_of.is_empty()).then(|| task_id(&given.retry_of)),
-            accepts_unknown: given.accept_unknown,
-            inherited_key: given.inherited_key.into(),
-            early_id: early_id.map_err(|()| Refusal::Bad(why.to_owned()))?,
-            supersede: given.supersede,
-            cost: Cost {
-                amount: given.cost,
-                of_limits: limit_costs
-                    .into_iter()
-                    .map(|(name, cost)| (name.into(), cost))
-                    .collect(),
-            },
-            is_checked: given.checked_arguments,
-        },
-    })
-}
-
-/// The same the other way.
-pub(super) fn asked_task(task: NewTask) -> v1::NewTask {
-    v1::NewTask {
-        code: task.code.to_string(),
-        payload: task.payload.into(),
-        priority: task.priority.map_or(0, shown_priority),
-        timeout_ms: task.timeout.unless_inherited(),
-        delay_ms: task.delay.0,
-        pool: task.pool.to_string(),
-        label: task.label.into(),
-        key: task.options.key.into(),
-        expires_ms: task.options.expires.map(|after| after.0),
-        cost: task.options.cost.amount,
-        limit_costs: shown_limit_costs(task.options.cost),
-        ..v1::NewTask::default()
-    }
-}
-
-fn shown_limit_costs<T: FromIterator<(String, u32)>>(cost: Cost) -> T {
-    cost.of_limits.into_iter().map(|(name, amount)| (name.into(), amount)).collect()
-}
 
 impl Handler for SubmitTasksRequest {
     async fn handle(self, cx: &Context) -> Handled<Self> {
@@ -96,7 +26,8 @@ impl Handler for SubmitTasksRequest {
         let tasks: Vec<NewTask> =
             self.tasks.into_iter().map(|task| new_task(task, &quota)).collect::<Result<_, _>>()?;
         tasks.iter().try_for_each(|task| super::payloads::check(cx, &task.code, &task.payload))?;
-        let tasks = cx.service.submit_each(&cx.caller, &cx.project, tasks, cx.key()).await;
+        let caller = sender(&cx.caller, self.outbox);
+        let tasks = cx.service.submit_each(&caller, &cx.project, tasks, cx.key()).await;
         let tasks = tasks.map_err(Refusal::of_submit)?;
         let (ids, existed): (Vec<TaskId>, Vec<bool>) = tasks.into_iter().unzip();
         let existed = if existed.contains(&true) { existed } else { Vec::new() };

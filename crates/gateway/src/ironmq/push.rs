@@ -220,8 +220,8 @@ async fn current(call: &Call) -> Result<Option<Arc<PushSettings>>, Refusal> {
 /// Gives subscribers with known names the options that IronMQ's clients do not send.
 fn keep_options(given: Vec<Subscriber>, current: Option<&PushSettings>) -> Vec<Subscriber> {
     let one = |mut new: Subscriber| {
-        let mut known = current.iter().flat_map(|push| &push.subscribers);
-        if let Some((_, known)) = known.find(|(_, known)| known.name == new.name) {
+        if let Some(known) = current.and_then(|push| push.named(&new.name)) {
+            crate::handlers::push::keep_task(&mut new, known);
             (new.concurrency, new.rate_per_s) = (known.concurrency, known.rate_per_s);
             new.signing_secret.clone_from(&known.signing_secret);
             new.delivered_on_202 = new.delivered_on_202.or(known.delivered_on_202);

@@ -85,21 +85,24 @@ impl Asked {
             cron.is_some() || every.is_none() && matches!(old.timetable, Timetable::Cron { .. });
         let zone = self.time_zone.given().or(self.timezone.given()).filter(|_| is_cron);
         let patch = SchedulePatch {
-            delay: self.task_delay.seconds(),
             start: self.start_at.0.or(delayed),
             timetable: changed_timetable(&old.timetable, every, cron.as_deref(), zone.as_deref())?,
             end: self.end_at.0.map(Some),
             runs_max: self.run_times.positive().map(Some),
-            ..self.task.read_patch(quota)
+            ..SchedulePatch::default()
         };
+        let delay = self.task_delay.seconds();
         // A client may send back the wider values of a schedule that `/v1` created.
-        if let Some(delay) = patch.delay.filter(|new| *new != old.task.delay) {
+        if let Some(delay) = delay.filter(|new| *new != old.task.delay) {
             Bounds::V3.check_delay(delay)?;
         }
         if let Some(timetable) = patch.timetable.as_ref().filter(|new| **new != old.timetable) {
             Bounds::V3.check_interval(timetable)?;
         }
-        Ok(patch.apply_to(old))
+        let mut asked = patch.apply_to(old);
+        asked.task = self.task.read_over(asked.task, quota);
+        asked.task.delay = delay.unwrap_or(asked.task.delay);
+        Ok(asked)
     }
 }
 
@@ -218,7 +221,8 @@ struct Listed<'a> {
 
 pub(super) async fn list(call: Call) -> Result<Reply, Refusal> {
     let (project, page) = (call.project(), page(&call)?);
-    let found = call.service.schedules(&call.caller, &project, &page, Freshness::Current).await?;
+    let found =
+        call.service.schedules(&call.caller, &project, None, &page, Freshness::Current).await?;
     let schedules = found.iter().map(|schedule| show(&call, &project, schedule)).collect();
     Ok(Reply::ok(&Listed { schedules }))
 }

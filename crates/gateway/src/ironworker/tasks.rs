@@ -2,7 +2,7 @@
 
 use bessemer_model::limits::TASKS_COUNT_MAX;
 use bessemer_model::rejection::Counted;
-use bessemer_model::work::{Bounds, End, NewTask, SchedulePatch, TaskState};
+use bessemer_model::work::{Bounds, End, NewTask, TaskOptions, TaskState};
 use bessemer_model::{CodeName, Millis, ProjectId, Quota, Rejection, TaskId};
 use bessemer_service::{Freshness, ListTasks, ServiceError, StateSet, TaskView};
 use serde::{Deserialize, Serialize};
@@ -67,16 +67,20 @@ impl AskedTask {
         Ok(task)
     }
 
-    /// The given fields as changes to a schedule, without the delay.
-    pub fn read_patch(self, quota: Quota) -> SchedulePatch {
-        SchedulePatch {
-            code: self.code_name.given().map(CodeName::new),
-            payload: self.payload.given().map(String::into_bytes),
-            priority: self.priority.priority().map(Some),
-            timeout: self.timeout.seconds().map(|given| quota.trigger_timeout(Some(given))),
-            pool: self.cluster.given().map(|cluster| pool(Some(cluster))),
-            label: self.label.given().map(Into::into),
-            ..SchedulePatch::default()
+    /// The task of a schedule with the given fields, apart from the delay.
+    pub fn read_over(self, old: NewTask, quota: Quota) -> NewTask {
+        let (code, payload) = (self.code_name.given(), self.payload.given());
+        let is_checked = old.options.is_checked && code.is_none() && payload.is_none();
+        let timeout = self.timeout.seconds().map(|given| quota.trigger_timeout(Some(given)));
+        NewTask {
+            code: code.map_or(old.code, CodeName::new),
+            payload: payload.map_or(old.payload, String::into_bytes),
+            priority: self.priority.priority().or(old.priority),
+            timeout: timeout.unwrap_or(old.timeout),
+            pool: self.cluster.given().map_or(old.pool, |cluster| pool(Some(cluster))),
+            label: self.label.given().map_or(old.label, Into::into),
+            options: TaskOptions { is_checked, ..old.options },
+            ..old
         }
     }
 }

@@ -1,14 +1,18 @@
 //! The routes of codes whose request or response is not JSON: upload, download and webhook.
 
 use bessemer_service::Keep;
+use bessemer_wire_core::json::Side;
 use bessemer_wire_core::reflect::Word;
-use bessemer_wire_core::v1::{NewTask, Priority, PutCodeRequest};
+use bessemer_wire_core::v1::NewTask;
+use bessemer_wire_core::v1::{InvokeCodeRequest, Priority, PutCodeRequest};
 use serde_json::{Map, Value, json};
 
 use super::routes::{reply, request};
 use crate::call::Call;
 use crate::form::{Form, Layout, Upload, is_form};
-use crate::handlers::{codes, revisions, tasks};
+use crate::handlers::invocations;
+use crate::handlers::new_task::new_task;
+use crate::handlers::{codes, revisions};
 use crate::reply::Reply;
 use crate::respond::Refusal;
 use crate::{json, webhook};
@@ -43,20 +47,26 @@ pub(super) async fn package(call: Call) -> Result<Reply, Refusal> {
 pub(super) async fn webhook(call: Call) -> Result<Reply, Refusal> {
     let text = |name| call.query.get(name).unwrap_or_default().to_owned();
     let priority = call.query.get("priority").map(Priority::from_word).transpose();
-    let task = NewTask {
+    // Senders use `key` and `task` for parameters of their own.
+    let options = call.query.get("task_options").map(|text| {
+        let mut task = NewTask::default();
+        let read = bessemer_wire_core::json::read(text, &mut task, Side::Request);
+        read.map(|()| task).map_err(|error| Refusal::Bad(format!("Invalid task_options: {error}")))
+    });
+    let mut task = invocations::task_of(InvokeCodeRequest {
         code: call.name("code").to_owned(),
         payload: call.body.bytes(),
         priority: priority.map_err(Refusal::Bad)?.unwrap_or_default().into(),
         timeout_ms: call.query.whole("timeout_ms")?,
-        delay_ms: call.query.whole("delay_ms")?.unwrap_or(0),
         pool: text("pool"),
         label: text("label"),
-        // Senders use `key` for credentials of their own.
         key: text("task_key"),
-        ..NewTask::default()
-    };
+        task: options.transpose()?,
+        ..InvokeCodeRequest::default()
+    })?;
+    task.delay_ms = call.query.whole("delay_ms")?.unwrap_or(task.delay_ms);
     let (project, headers) = (&call.project, webhook::headers(&call));
-    let task = tasks::new_task(task, &call.service.quota(project)?)?;
+    let task = new_task(task, &call.service.quota(project)?)?;
     let id = call.service.submit_webhook(&call.caller, project, task, headers, call.key()).await?;
     Ok(Reply::created(&json!({ "id": id.to_string() })))
 }

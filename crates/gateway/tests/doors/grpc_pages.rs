@@ -98,7 +98,7 @@ async fn schedules_are_paged_by_size() {
     }
     let found = read_all(async |previous| {
         let project = "p".into();
-        let list = ListSchedulesRequest { project, previous, per_page: 100, stale: false };
+        let list = ListSchedulesRequest { project, previous, per_page: 100, ..Default::default() };
         let page = client.list_schedules(admin(list)).await.unwrap().into_inner();
         (page.schedules.into_iter().map(|schedule| schedule.id).collect(), page.next)
     });

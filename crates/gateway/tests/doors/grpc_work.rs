@@ -83,6 +83,7 @@ async fn a_task_is_followed_to_its_end() {
         ..NewTask::default()
     };
     let submit = SubmitTasksRequest {
+        outbox: None,
         project: p(),
         tasks: vec![new(b"\xff"), new(b"b")],
         idempotency_key: "k".into(),

@@ -57,7 +57,7 @@ async fn grpc_has_the_same() {
         queues.put_queue(admin(put)).await.map(|put| put.into_inner().worker)
     };
     let (code, pool) = ("hello".to_owned(), "gpu".to_owned());
-    let worker = QueueWorker { code, pool, timeout_ms: Some(5_000), batch: Some(10) };
+    let worker = QueueWorker { code, pool, timeout_ms: Some(5_000), batch: Some(10), task: None };
     let set = queue_patch::WorkerChange::Worker(worker.clone());
     assert_eq!(put(set).await.expect("set"), Some(worker));
     let kept = put(queue_patch::WorkerChange::WorkerRemoved(false)).await.expect_err("senseless");

@@ -48,7 +48,12 @@ impl Counters {
         };
         let QueueOptions { fifo, content_deduplication, deduplicate_per_key, .. } =
             settings.options;
-        if !created && fifo != old.options.fifo {
+        let may_set_type = self.is_at_version_7
+            && given.rules == Rules::Native
+            && !self.is_ironmq
+            && !given.create_only
+            && of.queues.get(name).is_some_and(|queue| is_undeclared(queue));
+        if !created && !may_set_type && fifo != old.options.fifo {
             reasons.push(Rejection::QueueTypeFixed { queue: name.clone(), kind: "" });
         }
         if !fifo && (content_deduplication || deduplicate_per_key) {
@@ -94,6 +99,15 @@ impl Counters {
     }
 }
 
+/// Whether it has the default settings, and every message that it ever got still waits.
+fn is_undeclared(queue: &Queue) -> bool {
+    let options = QueueOptions { pause: None, never_expire: false, ..queue.settings.options };
+    let waiting = queue.messages.values().filter(|it| it.held.is_none() && it.buried.is_none());
+    QueueSettings { options, ..queue.settings.clone() } == QueueSettings::default()
+        && queue.total > 0
+        && waiting.count() as u64 == queue.total
+}
+
 fn options(old: QueueOptions, given: &OptionsPatch, sets_expiration: bool) -> QueueOptions {
     QueueOptions {
         fifo: given.fifo.unwrap_or(old.fifo),
@@ -117,11 +131,11 @@ fn worker(
     match patch {
         None => Ok(before),
         Some(WorkerPatch::Remove) => Ok(None),
-        Some(WorkerPatch::Set(worker)) if of.codes.contains_key(&worker.code) => {
+        Some(WorkerPatch::Set(worker)) if of.codes.contains_key(&worker.task.code) => {
             Ok(Some(worker.clone()))
         }
         Some(WorkerPatch::Set(worker)) => {
-            Err(Rejection::CodeMissing { code: worker.code.as_str().into() })
+            Err(Rejection::CodeMissing { code: worker.task.code.as_str().into() })
         }
     }
 }

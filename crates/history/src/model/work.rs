@@ -219,7 +219,7 @@ impl Model {
             return told;
         }
         let worker = of.queues.get(name).and_then(|queue| queue.settings.worker.as_ref());
-        let Some(code) = worker.and_then(|worker| of.codes.get(&worker.code)).copied() else {
+        let Some(code) = worker.and_then(|worker| of.codes.get(&worker.task.code)).copied() else {
             return MessageTask::Refused;
         };
         let (task, told) = match told {
@@ -227,7 +227,7 @@ impl Model {
             MessageTask::Refused | MessageTask::Empty => (TaskId(0), None),
         };
         let size = worker.and_then(|worker| worker.batch).or(code.is_warm.then_some(1));
-        let timeout = worker.map(|worker| worker.timeout).unwrap_or_default();
+        let timeout = worker.map(|worker| worker.task.timeout).unwrap_or_default();
         let held = self.counters.hold_for_task(of, name, size, told);
         let Some(&first) = held.first() else { return MessageTask::Empty };
         self.issued.entry(project.clone()).or_default().insert((first.message, first.reservation));

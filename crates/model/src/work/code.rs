@@ -201,8 +201,8 @@ impl Scheduling {
     ) -> impl Iterator<Item = &'a Destination> {
         let plain = |to: &Option<Destination>| {
             let mut to = to.clone();
-            if let Some(Destination::Code { pool, .. }) = &mut to {
-                TaskDefaults::NONE.fall_back(pool, None);
+            if let Some(Destination::Code(task)) = &mut to {
+                TaskDefaults::NONE.fall_back(&mut task.pool, None);
             }
             to
         };

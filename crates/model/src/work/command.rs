@@ -2,7 +2,7 @@
 
 use crate::cluster::ClusterVersion;
 use crate::ids::{CodeId, CodeName, PackageId, PoolName, RunnerId, ScheduleId, TaskId};
-use crate::permission::{needs_version_4, needs_version_5};
+use crate::permission::{needs_version_4, needs_version_5, needs_version_7};
 use crate::security::KeyId;
 use crate::units::Millis;
 use crate::work::application::ApplicationUpdate;
@@ -76,7 +76,7 @@ pub enum WorkCommand {
     SubmitTasks { tasks: Vec<NewTask> },
     /// One task from a webhook request. Its payload is limited by `Quota::webhook_bytes_max`.
     /// `env` is added to the worker's environment, and shares the size limit of `headers`.
-    /// → `Submitted`.
+    /// → `Submitted` or `Deduplicated`.
     SubmitWebhook { task: Box<NewTask>, headers: Headers, env: Variables },
     /// What waits ends now, what runs is stopped. → `Done`. `TaskMissing`; `TaskEnded`.
     CancelTask { task: TaskId },
@@ -109,6 +109,9 @@ pub enum WorkCommand {
     CreateSchedules { schedules: Vec<NewSchedule> },
     /// → `Done`. `ScheduleMissing`.
     CancelSchedule { schedule: ScheduleId },
+    /// Cancels a schedule, and deletes it with its payload. Needs cluster version 7. → `Done`.
+    /// `ScheduleMissing`.
+    DeleteSchedule { schedule: ScheduleId },
     /// What a schedule does from now on. One that has begun keeps its rhythm, if `start` is past; its runs stay
     /// counted. → `Done`. `ScheduleMissing`, and `TimetableInvalid` when it has ended.
     UpdateSchedule { schedule: ScheduleId, asked: Box<NewSchedule> },
@@ -197,6 +200,21 @@ impl WorkCommand {
     /// As `Command::min_version`.
     pub fn min_version(&self) -> ClusterVersion {
         match self {
+            WorkCommand::DeleteSchedule { .. } => ClusterVersion::V7,
+            WorkCommand::TaskGroup(command) if command.needs_version_7() => ClusterVersion::V7,
+            WorkCommand::PutCode { settings, .. } if needs_version_7(&settings.program.allow) => {
+                ClusterVersion::V7
+            }
+            WorkCommand::JoinRunner { capabilities: Some(known), .. }
+                if known.worker_version().is_some_and(|it| !it.registration.is_empty()) =>
+            {
+                ClusterVersion::V7
+            }
+            WorkCommand::PutCode { settings, .. }
+                if settings.scheduling.destinations().any(|(_, to)| to.needs_version_7()) =>
+            {
+                ClusterVersion::V7
+            }
             WorkCommand::TrimHistory { .. }
             | WorkCommand::AppendStream(_)
             | WorkCommand::CancelForDeletion { .. }
@@ -501,6 +519,7 @@ impl WorkCommand {
             | WorkCommand::ReportOutbox(_)
             | WorkCommand::Limit(_)
             | WorkCommand::DeleteTask { .. }
+            | WorkCommand::DeleteSchedule { .. }
             | WorkCommand::CancelForDeletion { .. }
             | WorkCommand::TrimHistory { .. }
             | WorkCommand::EnableRefill { .. }

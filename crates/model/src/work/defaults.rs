@@ -85,9 +85,20 @@ impl Quota {
             Some(given) => given,
         }
     }
+
+    /// The timeout of a task whose trigger has stored `timeout`. The quota may have been lowered since.
+    pub fn current_timeout(&self, timeout: Millis) -> Millis {
+        match timeout.is_inherited() {
+            true => self.inherited_timeout(),
+            false => timeout.min(Millis(self.run_time_ms_max)),
+        }
+    }
 }
 
 impl Millis {
+    /// An inherited timeout that is stored without regard to a quota.
+    pub const INHERITED: Millis = Millis(INHERITED_MS + TASK_TIMEOUT_DEFAULT.0);
+
     /// Whether this is a `Quota::inherited_timeout`.
     pub fn is_inherited(self) -> bool {
         (INHERITED_MS..=INHERITED_MS + TASK_TIMEOUT_DEFAULT.0).contains(&self.0)
@@ -106,22 +117,17 @@ impl Command {
     /// Whether a trigger that `for_each_trigger` visits inherits a value.
     pub(crate) fn inherits_defaults(&self) -> bool {
         let task = |task: &NewTask| task.pool.is_inherited() || task.timeout.is_inherited();
-        let destination = |to: &Option<Destination>| match to {
-            Some(Destination::Code { pool, .. }) => pool.is_inherited(),
-            Some(Destination::Queue(_)) | None => false,
+        let destination = |to: &Option<Destination>| {
+            to.as_ref().and_then(Destination::task).is_some_and(|task| task.pool.is_inherited())
         };
         match self {
             Command::Transaction { commands } => commands.iter().any(Command::inherits_defaults),
             Command::PutQueue { patch, .. } => {
                 let mut subscribers = patch.push.iter().flat_map(|push| push.given());
                 subscribers.any(|subscriber| destination(&subscriber.local))
-                    || matches!(&patch.worker, Some(WorkerPatch::Set(worker))
-                        if worker.pool.is_inherited() || worker.timeout.is_inherited())
+                    || matches!(&patch.worker, Some(WorkerPatch::Set(worker)) if task(&worker.task))
             }
-            Command::Routing(RoutingCommand::PutRoute(route)) => {
-                matches!(&route.target, RouteTarget::Code { pool, timeout, .. }
-                    if pool.is_inherited() || timeout.is_inherited())
-            }
+            Command::Routing(RoutingCommand::PutRoute(route)) => route.task().is_some_and(task),
             Command::Work(WorkCommand::PutCode { settings, .. }) => {
                 destination(&settings.scheduling.on_success)
                     || destination(&settings.scheduling.on_failure)
@@ -145,7 +151,7 @@ impl Command {
             }
             Command::PutQueue { patch, .. } => {
                 if let Some(WorkerPatch::Set(worker)) = &mut patch.worker {
-                    visit(&mut worker.pool, Some(&mut worker.timeout));
+                    task(&mut worker.task);
                 }
                 if let Some(SubscribersPatch::Add(given) | SubscribersPatch::Replace(given)) =
                     patch.push.as_mut().and_then(|push| push.subscribers.as_mut())
@@ -154,8 +160,8 @@ impl Command {
                 }
             }
             Command::Routing(RoutingCommand::PutRoute(route)) => {
-                if let RouteTarget::Code { pool, timeout, .. } = &mut route.target {
-                    visit(pool, Some(timeout));
+                if let RouteTarget::Code { task: one, .. } = &mut route.target {
+                    task(one);
                 }
             }
             Command::Work(WorkCommand::PutCode { settings, .. }) => {
@@ -174,7 +180,7 @@ impl Command {
 }
 
 fn visit_destination(destination: &mut Option<Destination>, visit: Visitor<'_>) {
-    if let Some(Destination::Code { pool, .. }) = destination {
-        visit(pool, None);
+    if let Some(Destination::Code(task)) = destination {
+        visit(&mut task.pool, None);
     }
 }

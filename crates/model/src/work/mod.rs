@@ -37,8 +37,10 @@ pub mod stream;
 pub mod successor;
 pub mod task;
 pub mod task_group;
+pub mod task_option;
 pub mod volume;
 pub mod warm;
+pub mod way_in;
 pub mod worker;
 pub mod worker_version;
 
@@ -75,5 +77,7 @@ pub use task::{
     End, Headers, LostReason, NewTask, Priority, TaskOptions, TaskResult, TaskState, Unique,
     Variables,
 };
+pub use task_option::{OptionKind, SetBy, TaskOption};
 pub use volume::{Mount, VolumeGrant, Volumes};
 pub use warm::{WarmJob, WarmPlan, WarmVersion};
+pub use way_in::WayIn;

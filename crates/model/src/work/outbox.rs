@@ -2,6 +2,7 @@
 //! databases: the keys of the rows that were sent, and each table's newest status. All of it needs
 //! cluster version 5.
 
+use crate::ids::TaskId;
 use crate::units::Millis;
 
 /// Starts the idempotency keys with which an outbox sends its rows.
@@ -16,6 +17,17 @@ pub const STATUSES_MAX: usize = 16;
 pub const STATUS_LIFE: Millis = Millis::from_secs(86_400);
 pub const NAME_BYTES_MAX: usize = 128;
 pub const ERROR_BYTES_MAX: usize = 1 << 10;
+
+/// The row that a request sends. Needs cluster version 7.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OutboxRow {
+    /// By the writer's clock, in microseconds since the Unix epoch.
+    pub written_at_us: u64,
+    /// The task that wrote it, whose children its tasks are.
+    pub writer: Option<TaskId>,
+    /// The application's own idempotency key. That of the request is the row's.
+    pub caller_key: Option<Box<str>>,
+}
 
 /// What a sender of an outbox tells the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

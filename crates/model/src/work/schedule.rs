@@ -1,10 +1,10 @@
 //! Schedules: tasks that are made at given times. Source: ironworker-v2.md section 5; decision 0019.
 
-use crate::ids::{CodeName, PoolName, ScheduleId};
+use crate::ids::ScheduleId;
 use crate::rejection::Rejection;
 use crate::units::Millis;
 use crate::work::application::check_identifier;
-use crate::work::task::{NewTask, Priority, TaskOptions};
+use crate::work::{NewTask, WayIn};
 
 /// A schedule to be kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,20 +38,11 @@ pub fn check_name(name: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Changes to a schedule. `None` keeps a field; `Some(None)` clears an optional one.
+/// Changes to a schedule, apart from its task. `None` keeps a field; `Some(None)` clears an optional one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SchedulePatch {
     /// Empty keeps the name.
     pub name: Box<str>,
-    pub code: Option<CodeName>,
-    pub payload: Option<Vec<u8>>,
-    pub priority: Option<Option<Priority>>,
-    pub timeout: Option<Millis>,
-    pub delay: Option<Millis>,
-    pub pool: Option<PoolName>,
-    pub label: Option<Box<str>>,
-    pub key: Option<Box<str>>,
-    pub expires: Option<Option<Millis>>,
     pub start: Option<Millis>,
     pub timetable: Option<Timetable>,
     pub end: Option<Option<Millis>>,
@@ -68,21 +59,7 @@ impl SchedulePatch {
             && self.timetable.as_ref().is_some_and(|new| *new != Timetable::Once);
         NewSchedule {
             name: self.name,
-            task: NewTask {
-                code: self.code.unwrap_or(old.task.code),
-                payload: self.payload.unwrap_or(old.task.payload),
-                priority: self.priority.unwrap_or(old.task.priority),
-                timeout: self.timeout.unwrap_or(old.task.timeout),
-                delay: self.delay.unwrap_or(old.task.delay),
-                pool: self.pool.unwrap_or(old.task.pool),
-                label: self.label.unwrap_or(old.task.label),
-                trace: None,
-                options: TaskOptions {
-                    key: self.key.unwrap_or(old.task.options.key),
-                    expires: self.expires.unwrap_or(old.task.options.expires),
-                    ..old.task.options
-                },
-            },
+            task: old.task,
             start: self.start.or(old.requested_start).unwrap_or(old.start),
             requested_start: None,
             timetable: self.timetable.unwrap_or(old.timetable),
@@ -91,6 +68,12 @@ impl SchedulePatch {
             overlap: self.overlap.unwrap_or(old.overlap),
             catch_up: self.catch_up.unwrap_or(old.catch_up),
         }
+    }
+}
+
+impl Timetable {
+    pub fn way_in(&self) -> WayIn {
+        if *self == Timetable::Once { WayIn::OneTimeSchedule } else { WayIn::Schedule }
     }
 }
 

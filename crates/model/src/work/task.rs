@@ -18,7 +18,7 @@ impl Priority {
     pub const ALL: [Priority; 3] = [Priority::Low, Priority::Medium, Priority::High];
 }
 
-/// A task to be run.
+/// A task to be created. Every `WayIn` holds one, and `TaskOption` declares its options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewTask {
     pub code: CodeName,
@@ -39,13 +39,52 @@ pub struct NewTask {
     pub options: TaskOptions,
 }
 
+impl NewTask {
+    /// A task of `code` that has no payload, and inherits all that it can.
+    pub fn of(code: CodeName) -> NewTask {
+        NewTask {
+            code,
+            payload: Vec::new(),
+            priority: None,
+            timeout: Millis::INHERITED,
+            delay: Millis::ZERO,
+            pool: PoolName::inherited(),
+            label: Box::default(),
+            trace: None,
+            options: TaskOptions::default(),
+        }
+    }
+
+    /// Whether it has more than a code, a pool and a timeout. In a trigger, that needs cluster
+    /// version 7.
+    pub fn has_options(&self) -> bool {
+        let NewTask {
+            code: _,
+            pool: _,
+            timeout: _,
+            payload,
+            priority,
+            delay,
+            label,
+            trace,
+            options,
+        } = self;
+        !payload.is_empty()
+            || priority.is_some()
+            || *delay > Millis::ZERO
+            || !label.is_empty()
+            || trace.is_some()
+            || !options.is_default()
+    }
+}
+
 /// Optional settings of a task. Any value but the default needs cluster version 3.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TaskOptions {
     /// Tasks with the same key share their code package's per-key limits, and take turns with
     /// other keys: 0..=`TASK_KEY_BYTES_MAX` bytes, empty for none.
     pub key: Box<str>,
-    /// Only in `SubmitTasks`.
+    /// Outside `SubmitTasks`, this and the values of `has_identity` need cluster version 7.
     pub unique: Option<Unique>,
     /// It is cancelled unless it starts within this time of its creation. Exceeds `NewTask::delay`
     /// by 1 ms..=`TASK_DELAY_MAX`. Needs cluster version 4.
@@ -74,7 +113,7 @@ pub struct TaskOptions {
 
 impl TaskOptions {
     /// Whether it has `reference`, `once`, `retry_of` or `early_id`. They need at least cluster
-    /// version 4, and are only valid in `SubmitTasks`.
+    /// version 4.
     pub fn has_identity(&self) -> bool {
         !self.reference.is_empty()
             || !self.once.is_empty()

@@ -51,7 +51,23 @@ pub struct NewGroup {
     pub callback_options: CallbackOptions,
 }
 
-/// The `TaskOptions` that a group's callback can have.
+impl NewGroup {
+    /// Sets `then`, and moves those options of its task that a group stores apart from it.
+    pub fn set_callback(&mut self, mut then: Destination) {
+        if let Destination::Code(task) = &mut then {
+            let (own, apart) = (&mut task.options, &mut self.callback_options);
+            apart.accepts_unknown |= std::mem::take(&mut own.accepts_unknown);
+            if !own.inherited_key.is_empty() {
+                apart.inherited_key = std::mem::take(&mut own.inherited_key);
+            }
+            self.trace = task.trace.take();
+        }
+        self.then = Some(then);
+    }
+}
+
+/// The two options of a callback that are not part of its group's identity, because a repeat of the
+/// request may lack them. Format 6 stores them apart from `NewGroup::then`, even without one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CallbackOptions {
     pub accepts_unknown: bool,
@@ -101,6 +117,12 @@ impl TaskGroupCommand {
     pub fn has_callback_options(&self) -> bool {
         matches!(self, Self::Create { group, .. }
             if group.callback_options != CallbackOptions::default())
+    }
+
+    /// Whether it creates a group whose callback has further options than `CallbackOptions`.
+    pub fn needs_version_7(&self) -> bool {
+        matches!(self, Self::Create { group, .. }
+            if group.then.as_ref().is_some_and(Destination::needs_version_7))
     }
 
     pub fn is_retry(&self) -> bool {

@@ -211,6 +211,9 @@ fn work(command: &WorkCommand) -> Vec<Change> {
             });
             return created.collect();
         }
+        WorkCommand::DeleteSchedule { schedule } => {
+            Change::new(Resources, "delete_schedule", schedule)
+        }
         WorkCommand::CancelSchedule { schedule } => {
             Change::new(Resources, "cancel_schedule", schedule)
         }
@@ -363,7 +366,7 @@ fn code(change: Change, settings: &CodeSettings, upload: &Upload) -> Change {
 fn destination(to: &Destination) -> String {
     match to {
         Destination::Queue(queue) => format!("queue:{queue}"),
-        Destination::Code { code, .. } => format!("code:{code}"),
+        Destination::Code(task) => format!("code:{}", task.code),
     }
 }
 
@@ -371,9 +374,9 @@ fn route(route: &Route) -> Change {
     let change = Change::new(AuditClass::Resources, "put_route", &route.key);
     let change = match &route.target {
         RouteTarget::Queue(queue) => change.with("queue", Some(queue)),
-        RouteTarget::Code { code, event_format, .. } => {
-            change.with("code", Some(code)).with("event_format", event_format.map(|it| it.name()))
-        }
+        RouteTarget::Code { task, event_format, .. } => change
+            .with("code", Some(&task.code))
+            .with("event_format", event_format.map(|it| it.name())),
     };
     match &route.auth {
         RouteAuth::Token => change.with("auth", Some("token")),
@@ -424,7 +427,7 @@ fn settings(change: Change, patch: &QueuePatch) -> Change {
     });
     let worker = patch.worker.as_ref().map(|patch| match patch {
         WorkerPatch::Remove => "",
-        WorkerPatch::Set(worker) => worker.code.as_str(),
+        WorkerPatch::Set(worker) => worker.task.code.as_str(),
     });
     let change = patch.push.as_deref().into_iter().fold(change, push);
     let change = patch.options.as_deref().into_iter().fold(change, super::queues::options);

@@ -104,13 +104,13 @@ impl Examination {
 fn outbound(settings: &QueueSettings) -> Vec<QueueRoute> {
     let QueueSettings { worker, push, dead_letter, alerts, .. } = settings;
     let mut routes = Vec::new();
-    routes.extend(worker.iter().map(|it| QueueRoute::of_code("worker", &it.code)));
+    routes.extend(worker.iter().map(|it| QueueRoute::of_code("worker", &it.task.code)));
     if let Some(push) = push {
         for (_, subscriber) in &push.subscribers {
             let kind = "subscriber";
             let route = match &subscriber.local {
                 Some(Destination::Queue(queue)) => QueueRoute::of_queue(kind, queue),
-                Some(Destination::Code { code, .. }) => QueueRoute::of_code(kind, code),
+                Some(Destination::Code(task)) => QueueRoute::of_code(kind, &task.code),
                 None => QueueRoute { kind, ..QueueRoute::default() },
             };
             routes.push(QueueRoute { name: subscriber.name.to_string(), ..route });

@@ -48,7 +48,7 @@ fn of_group(group: &GroupRow) -> Option<String> {
         _ => format!("{count} tasks of {}", codes.join(", ")),
     };
     Some(match &group.then {
-        Some(Destination::Code { code, .. }) => format!("{members}, then {code}"),
+        Some(Destination::Code(task)) => format!("{members}, then {}", task.code),
         Some(Destination::Queue(_)) | None => members,
     })
 }

@@ -16,7 +16,7 @@ use bessemer_model::push::{
     AttemptReport, AttemptResult, Destination, Dispatched, Lease, PushSettings, Subscriber,
 };
 use bessemer_model::work::{NewTask, Sensitive};
-use bessemer_model::{Millis, NewMessage, ProjectId, SubscriberId};
+use bessemer_model::{NewMessage, ProjectId, SubscriberId};
 use bessemer_seam::outbound::{OutboundRequest, Signing};
 
 use super::egress::{self, Exit};
@@ -215,20 +215,15 @@ async fn hand_over(
             let messages = vec![NewMessage { body, extras, ..NewMessage::default() }];
             service.post(&caller, project, queue.clone(), messages, Some(key)).await.map(drop)
         }
-        Destination::Code { code, pool } => {
+        Destination::Code(task) => {
             // A token of another project must not learn whether this one exists.
             caller.is_in(project)?;
             let found = service.look(project, |rows| read::project(rows, project))?;
             let task = NewTask {
-                code: code.clone(),
                 payload: body,
-                priority: None,
                 timeout: found.ok_or_else(|| project_missing(project))?.quota.inherited_timeout(),
-                delay: Millis::ZERO,
-                pool: pool.clone(),
-                label: Box::default(),
                 trace: lease.metadata.extras.trace.clone(),
-                options: Default::default(),
+                ..(**task).clone()
             };
             service.submit(&caller, project, vec![task], Some(key)).await.map(drop)
         }

@@ -134,7 +134,8 @@ fn webhook_url(host: &str, project: &str, destination: &Destination) -> String {
             let queue = segment(queue.as_str());
             format!("https://{host}/3/projects/{project}/queues/{queue}/webhook")
         }
-        Destination::Code { code, pool } => {
+        Destination::Code(task) => {
+            let (code, pool) = (&task.code, &task.pool);
             let cluster = if pool.is_inherited() { "" } else { "&cluster=" };
             let (code, pool) = (segment(code.as_str()), segment(pool.as_str()));
             let path = format!("2/projects/{project}/tasks/webhook");
@@ -158,7 +159,7 @@ fn code(name: &str, query: &str) -> Result<Destination, String> {
         }
         _ => return Err("has an unknown query. ironworker:// takes only ?pool=POOL".to_owned()),
     };
-    Ok(Destination::Code { code: CodeName::new(bounded("code", name, CODE_NAME_BYTES_MAX)?), pool })
+    Ok(Destination::code(CodeName::new(bounded("code", name, CODE_NAME_BYTES_MAX)?), pool))
 }
 
 fn bounded(what: &str, encoded: &str, bytes_max: usize) -> Result<String, String> {
@@ -185,10 +186,7 @@ mod tests {
     #[test]
     fn each_form_has_its_target() {
         let queue = |name: &str| Destination::Queue(QueueName::new(name));
-        let code = |pool: &str| Destination::Code {
-            code: CodeName::new("resize"),
-            pool: PoolName::new(pool),
-        };
+        let code = |pool: &str| Destination::code(CodeName::new("resize"), PoolName::new(pool));
         let other = |destination| Target::Project {
             project: ProjectId::new("other"),
             token: "t".into(),

@@ -16,9 +16,9 @@ use bessemer_model::route::{
     CLIENT_VARIABLE, FORMAT_VARIABLE, METHOD_VARIABLE, PARAMETERS_VARIABLE, PATH_VARIABLE,
     QUERY_VARIABLE, ROUTE_VARIABLE, Route, RouteAuth, RouteKey, RouteTarget,
 };
-use bessemer_model::work::{Headers, NewTask, TaskOptions};
+use bessemer_model::work::Headers;
 use bessemer_model::{
-    Attribute, Command, Extras, KeyId, MessageId, Millis, NewMessage, Outcome, ProjectId, Request,
+    Attribute, Command, Extras, KeyId, MessageId, NewMessage, Outcome, ProjectId, Request,
     RoutingCommand, ScopedAction, TraceContext, WorkCommand,
 };
 
@@ -28,7 +28,7 @@ use repeats::Sender;
 pub use signature::{SignatureError, Signed};
 
 use crate::caller::Caller;
-use crate::command_access::may_invoke;
+use crate::command_access::may_create;
 use crate::failure::ServiceError;
 use crate::secrets::KeyMissing;
 use crate::service::{Freshness, Service, mismatched};
@@ -177,7 +177,7 @@ impl Service {
             RouteTarget::Queue(queue) => {
                 caller.may_do(ScopedAction::Post, project, queue.as_str())?;
             }
-            RouteTarget::Code { code, pool, .. } => may_invoke(caller, project, code, pool)?,
+            RouteTarget::Code { task, .. } => may_create(caller, project, task)?,
         }
         Ok(RouteGrant { project, route, sender: Sender::Token(caller.clone()) })
     }
@@ -271,25 +271,15 @@ impl Service {
                     _ => mismatched("PostMessages"),
                 }
             }
-            RouteTarget::Code { code, pool, timeout, wait, event_format, .. } => {
+            RouteTarget::Code { mut task, wait, event_format, .. } => {
                 // No signature covers the header, so only a caller with a token chooses a key.
                 let key = grant.caller().and(headers.iter().find(|it| *it.0 == *TASK_KEY_HEADER));
-                let key = key.map(|(_, key)| key.clone()).unwrap_or_default();
-                let task = Box::new(NewTask {
-                    code: code.clone(),
-                    payload: body,
-                    priority: None,
-                    // The quota may have been lowered since the route was added.
-                    timeout: match timeout.is_inherited() {
-                        true => self.quota(project)?.inherited_timeout(),
-                        false => timeout.min(Millis(self.quota(project)?.run_time_ms_max)),
-                    },
-                    delay: Millis::ZERO,
-                    pool,
-                    label: "".into(),
-                    trace,
-                    options: TaskOptions { key, ..Default::default() },
-                });
+                if let Some((_, key)) = key.filter(|_| task.options.key.is_empty()) {
+                    task.options.key = key.clone();
+                }
+                task.timeout = self.quota(project)?.current_timeout(task.timeout);
+                (task.payload, task.trace) = (body, trace);
+                let code = task.code.clone();
                 let mut env = vec![
                     (CLIENT_VARIABLE, request.client_ip),
                     (QUERY_VARIABLE, query),

@@ -54,7 +54,7 @@ pub(super) fn identify(grant: &RouteGrant<'_>, request: &RouteRequest) -> Option
     let Route { key, target, dedupe_header, .. } = grant.route;
     let (kind, name) = match target {
         RouteTarget::Queue(queue) => ("queue", queue.as_str()),
-        RouteTarget::Code { code, .. } => ("code", code.as_str()),
+        RouteTarget::Code { task, .. } => ("code", task.code.as_str()),
     };
     let route = [grant.project.as_str(), &*key.method, &*key.path, kind, name];
     let route = hash(&route.map(str::as_bytes));

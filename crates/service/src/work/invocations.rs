@@ -14,7 +14,7 @@ use bessemer_model::{CodeName, Millis, NotDone, ProjectId, Rejection, ScopedActi
 use subtle::ConstantTimeEq;
 
 use crate::caller::Caller;
-use crate::command_access::may_invoke;
+use crate::command_access::may_create;
 use crate::failure::ServiceError;
 use crate::service::{Freshness, Service};
 use crate::waiters::Seat;
@@ -99,7 +99,12 @@ impl Service {
         key: Option<&str>,
     ) -> Result<PendingInvocation, ServiceError> {
         let code = task.code.clone();
-        may_invoke(caller, project, &code, &task.pool)?;
+        may_create(caller, project, &task)?;
+        let options = &task.options;
+        // These can answer with a task that another caller has submitted.
+        if options.unique.is_some() || !options.once.is_empty() || options.retry_of.is_some() {
+            caller.may_do(ScopedAction::Read, project, code.as_str())?;
+        }
         let submit = self.submit_webhook(caller, project, task, headers, key);
         self.start_invocation(project, &code, wait, submit).await
     }

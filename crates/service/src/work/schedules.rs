@@ -12,7 +12,7 @@ use bessemer_timetable as timetable;
 
 use crate::caller::Caller;
 use crate::failure::ServiceError;
-use crate::listing::visible;
+use crate::listing::{matching, visible};
 use crate::service::{Freshness, Service, keyed, mismatched};
 use crate::work::tasks::submitted;
 
@@ -144,8 +144,13 @@ impl Service {
         project: &ProjectId,
         id: ScheduleId,
     ) -> Result<ScheduleView, ServiceError> {
-        let found =
-            self.schedule_for(caller, ScopedAction::Manage, project, id, Freshness::Current);
+        let found = self.schedule_for(
+            caller,
+            ScopedAction::ManageFunctions,
+            project,
+            id,
+            Freshness::Current,
+        );
         self.audit_if_denied(caller, project, "update_schedule", id, found.await).await
     }
 
@@ -166,11 +171,12 @@ impl Service {
         Ok(found)
     }
 
-    /// Schedules, the oldest first.
+    /// Schedules, the oldest first. With `key`, only those whose tasks have it.
     pub async fn schedules(
         &self,
         caller: &Caller,
         project: &ProjectId,
+        key: Option<&str>,
         page: &Page<ScheduleId>,
         freshness: Freshness,
     ) -> Result<Vec<ScheduleView>, ServiceError> {
@@ -179,7 +185,25 @@ impl Service {
         self.project_exists(view.as_ref(), project)?;
         let list =
             |page: &Page<ScheduleId>| read_work::list_schedules(view.as_ref(), project, page);
-        Ok(visible(caller, page, list, |one| (one.id, one.asked.task.code.as_str()))?)
+        let Some(key) = key else {
+            return Ok(visible(caller, page, list, |one| (one.id, one.asked.task.code.as_str()))?);
+        };
+        let wanted = |ScheduleView { asked: NewSchedule { task, .. }, .. }: &ScheduleView| {
+            let keys = [&task.options.key, &task.options.inherited_key];
+            keys.into_iter().find(|it| !it.is_empty()).is_some_and(|it| **it == *key)
+                && caller.sees(task.code.as_str())
+        };
+        Ok(matching(page, list, |one| one.id, wanted)?)
+    }
+
+    pub async fn delete_schedule(
+        &self,
+        caller: &Caller,
+        project: &ProjectId,
+        schedule: ScheduleId,
+        key: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        self.do_work(caller, project, WorkCommand::DeleteSchedule { schedule }, key).await
     }
 
     pub async fn cancel_schedule(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bessemer_engine::read_task_groups::{self as reads, GroupRow, MemberPage, MemberQuery};
 use bessemer_engine::read_work::{Page, TaskView};
-use bessemer_model::ScopedAction::{Invoke, Manage, Post, Read};
+use bessemer_model::ScopedAction::{Invoke, ManageFunctions, Post, Read};
 use bessemer_model::limits::WAIT_MAX;
 use bessemer_model::push::Destination;
 use bessemer_model::work::task_group::{
@@ -73,14 +73,14 @@ impl Service {
             TaskGroupCommand::Add { group, .. } => (Invoke, group.clone()),
             TaskGroupCommand::Cancel { group }
             | TaskGroupCommand::Retry { group }
-            | TaskGroupCommand::Delete { group } => (Manage, group.clone()),
+            | TaskGroupCommand::Delete { group } => (ManageFunctions, group.clone()),
         };
         caller.check(action, project, None, Freshness::Current)?;
         if caller.permissions().is_none() {
             return Ok(());
         }
         for member in command.members() {
-            may_invoke(caller, project, &member.task.code, &member.task.pool)?;
+            crate::command_access::may_create(caller, project, &member.task)?;
         }
         match command {
             // The log rejects it if the group exists with another callback.
@@ -93,7 +93,7 @@ impl Service {
         }
         let found = self.look(project, |rows| reads::group(rows, project, &which))?;
         let Some(row) = found else { return Ok(()) };
-        let manages = |name| caller.may_do(Manage, project, name).is_ok();
+        let manages = |name| caller.may_do(ManageFunctions, project, name).is_ok();
         match command {
             TaskGroupCommand::Add { seal: false, .. } if link_to(caller, &row).is_some() => Ok(()),
             _ if action == Invoke => may_fill(caller, project, &row),
@@ -101,7 +101,7 @@ impl Service {
                 self.may_run_again(caller, project, &row)
             }
             _ if names(&row).all(manages) => Ok(()),
-            _ => caller.lacks_unnamed(Manage, "the group's callback and all its members"),
+            _ => caller.lacks_unnamed(ManageFunctions, "the group's callback and all its members"),
         }
     }
 
@@ -293,7 +293,7 @@ fn resolve(caller: &Caller, name: &str) -> GroupRef {
 fn names(row: &GroupRow) -> impl Iterator<Item = &str> {
     let callback = row.then.iter().map(|to| match to {
         Destination::Queue(queue) => queue.as_str(),
-        Destination::Code { code, .. } => code.as_str(),
+        Destination::Code(task) => task.code.as_str(),
     });
     callback.chain(row.codes.iter().map(CodeName::as_str))
 }
@@ -307,7 +307,7 @@ pub(crate) fn sees_group(caller: &Caller, row: &GroupRow) -> bool {
 fn may_fill(caller: &Caller, project: &ProjectId, row: &GroupRow) -> Result<(), ServiceError> {
     match &row.then {
         Some(to) => may_send(caller, project, to).or_else(|_| {
-            let action = if matches!(to, Destination::Code { .. }) { Invoke } else { Post };
+            let action = if matches!(to, Destination::Code(_)) { Invoke } else { Post };
             caller.lacks_unnamed(action, "the group's callback")
         }),
         None => caller

@@ -429,7 +429,8 @@ impl Service {
         project: &ProjectId,
         code: &CodeRef,
     ) -> Result<u32, ServiceError> {
-        let found = self.code_for(caller, ScopedAction::Manage, project, code, Freshness::Current);
+        let found =
+            self.code_for(caller, ScopedAction::ManageFunctions, project, code, Freshness::Current);
         let found = found.await;
         let name = self.audit_if_denied(caller, project, "cancel_all", code, found).await?.name;
         let change = Change::new(AuditClass::Resources, "cancel_all", &name);

@@ -105,7 +105,14 @@ fn describe_project(view: &dyn KvRead, project: &ProjectId, text: &mut String) {
         let info = read::queue_info(view, project, &queue).unwrap().unwrap();
         let size = format!("size {}", info.size);
         // Without settings that came later and that it does not have.
-        let info = format!("{info:?}").replace(", worker: None", "").replace(", batch: None", "");
+        let task = info.settings.worker.as_ref().map(|worker| &worker.task);
+        let mut info =
+            format!("{info:?}").replace(", worker: None", "").replace(", batch: None", "");
+        if let Some(task) = task.filter(|task| !task.has_options()) {
+            let (code, pool, timeout) = (&task.code, &task.pool, task.timeout);
+            let fields = format!("code: {code:?}, pool: {pool:?}, timeout: {timeout:?}");
+            info = info.replace(&format!("task: {task:?}"), &fields);
+        }
         let info = info.replace(", push: None, alerts: []", "");
         let info = info.replace(&format!(", options: {:?}", QueueOptions::default()), "");
         let info = info.replace(", buried: 0, urgent: 0, acked: 0, pauses: 0", "");

@@ -180,6 +180,7 @@ impl Member {
                 place != Place::Path
             }
             (Kind::Int64 | Kind::Double | Kind::Message(_), Place::Body) => true,
+            (Kind::Message(_), Place::Query) => is_single,
             (Kind::Bytes, Place::Body | Place::Elsewhere) => is_single,
             _ => false,
         };

@@ -190,7 +190,12 @@ impl Schemas<'_> {
 }
 
 fn parameter(name: &str, place: &str, schema: Value) -> Value {
-    json!({"name": name, "in": place, "required": place == "path", "schema": schema})
+    let mut parameter = json!({"name": name, "in": place, "required": place == "path"});
+    match schema.get("type").is_none() && schema.get("$ref").is_some() {
+        true => parameter["content"] = json!({"application/json": {"schema": schema}}),
+        false => parameter["schema"] = schema,
+    }
+    parameter
 }
 
 fn in_path(name: &str) -> Value {
@@ -227,6 +232,7 @@ fn webhook() -> Value {
         query("pool", text.clone()),
         query("label", text.clone()),
         query("task_key", text.clone()),
+        query("task_options", json!({"$ref": "#/components/schemas/NewTask"})),
         idempotency_key(),
     ];
     let id = json!({"type": "object", "properties": {"id": text}, "required": ["id"]});

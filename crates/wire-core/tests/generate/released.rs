@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::{env, fs};
 
-use protox::prost_reflect::{DescriptorPool, FieldDescriptor, MessageDescriptor};
+use protox::prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, MessageDescriptor};
 
 use crate::model::{self, Options};
 use crate::{compile, repository};
@@ -45,18 +45,29 @@ fn rules(field: &FieldDescriptor) -> impl Iterator<Item = (String, u32)> + use<>
 }
 
 /// One line for each declaration, with all that a client can depend on.
+/// Stubs in other languages are imported by file: the declaring one, or one that imports it publicly.
+fn exporters(pool: &DescriptorPool, file: &FileDescriptor) -> Vec<String> {
+    let exports = |other: &FileDescriptor| {
+        other.name() == file.name()
+            || other.public_dependencies().any(|it| it.name() == file.name())
+    };
+    pool.files().filter(exports).map(|other| other.name().to_owned()).collect()
+}
+
 fn declarations(pool: &DescriptorPool) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     for message in messages(pool) {
-        // Stubs in other languages are imported by file.
-        all.insert(format!("message {} in {}", message.full_name(), message.parent_file().name()));
+        let files = exporters(pool, &message.parent_file());
+        all.extend(files.iter().map(|file| format!("message {} in {file}", message.full_name())));
         all.extend(message.fields().map(describe));
     }
     for list in pool.all_enums().filter(|list| list.package_name() == "bessemer.v1") {
-        let name = format!("{} in {}", list.full_name(), list.parent_file().name());
-        all.extend(
-            list.values().map(|one| format!("enum {name}: {} = {}", one.name(), one.number())),
-        );
+        for file in exporters(pool, &list.parent_file()) {
+            let name = format!("{} in {file}", list.full_name());
+            all.extend(
+                list.values().map(|one| format!("enum {name}: {} = {}", one.name(), one.number())),
+            );
+        }
     }
     for operation in model::operations(pool) {
         let (method, name) = (&operation.method, operation.method.full_name());

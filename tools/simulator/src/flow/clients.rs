@@ -26,7 +26,7 @@ const RECENT_TASKS: usize = 40;
 
 /// If `has_next`, the callback starts another group.
 pub(super) fn new_group(name: &str, has_next: bool) -> NewGroup {
-    let then = Destination::Code { code: CodeName::new(CALLBACK), pool: PoolName::inherited() };
+    let then = Destination::code(CodeName::new(CALLBACK), PoolName::inherited());
     let payload = if has_next { "next" } else { "" }.into();
     NewGroup {
         callback_options: Default::default(),

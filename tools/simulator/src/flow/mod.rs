@@ -158,7 +158,10 @@ impl Client {
             self.change_limits(code).await;
         }
         let (code, timeout) = (CodeName::new(QUEUED), Millis::from_secs(60));
-        let worker = WorkerPatch::Set(QueueWorker { code, pool: pool(), timeout, batch: None });
+        let worker = WorkerPatch::Set(QueueWorker {
+            task: Box::new(NewTask { pool: pool(), timeout, ..NewTask::of(code) }),
+            batch: None,
+        });
         let patch = QueuePatch { worker: Some(worker), ..QueuePatch::default() };
         self.send(Command::PutQueue { queue: QueueName::new(QUEUED), patch }, None).await;
     }

@@ -1,11 +1,15 @@
 //! Jobs that supersede each other in any order, with children, waits, hooks and arguments that do not
-//! fit. `superseding/check.rs` has the checker.
+//! fit. From cluster version 7, their function may be registered late, children come through an
+//! outbox too, and a schedule shares its unique value with submits. `superseding/check.rs` has the
+//! checker.
 //!
 //! They have their own project, because the other checkers know only the cancellations of users.
 //! Every task of a job repeats the job's `document` and `number` in its payload.
 
 mod check;
 
+use bessemer_model::limits::SCHEDULE_EVERY_MIN;
+use bessemer_model::work::outbox::{KEY_PREFIX, OutboxRow};
 use std::time::Duration;
 
 use bessemer_engine::Fault;
@@ -14,16 +18,16 @@ use bessemer_model::push::Destination;
 use bessemer_model::work::step::{StepAction, StepCommand, StepKind};
 use bessemer_model::work::task_group::{NewGroup, NewMember, TaskGroupCommand};
 use bessemer_model::work::{
-    Cause, CodeSettings, End, Event, HeldTask, NewTask, Program, Ran, Report, RetryHint, Took,
-    Unique,
+    Cause, CodeSettings, End, Event, HeldTask, NewSchedule, NewTask, Program, Ran, Report,
+    RetryHint, Timetable, Took, Unique,
 };
 use bessemer_model::{
     AttemptId, CodeName, Command, Millis, Origin, Outcome, PoolName, ProjectId, Quota, Request,
-    RetryKey, RunnerId, TaskId, WorkCommand, WorkOutcome,
+    RetryKey, RunnerId, ScheduleId, TaskId, WorkCommand, WorkOutcome,
 };
 use bessemer_seam::kv::KvRead;
 use bessemer_service::group_of;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, join3};
 use serde_json::{Value, json};
 
 pub(super) use self::check::check;
@@ -36,6 +40,8 @@ const JOB: &str = "ingest";
 const PART: &str = "part";
 const ON_FAILURE: &str = "failed";
 const ON_CANCEL: &str = "cancelled";
+/// The function of the schedule, and its unique value.
+const SYNC: &str = "sync";
 const DOCUMENTS: [&str; 2] = ["a", "b"];
 const SUBMITS: u64 = 6;
 const SIGNAL: &str = "approved";
@@ -60,7 +66,7 @@ pub(super) fn job_of(payload: &Value) -> Option<(String, u64)> {
 }
 
 fn to_function(name: &str) -> Option<Destination> {
-    Some(Destination::Code { code: CodeName::new(name), pool: PoolName::inherited() })
+    Some(Destination::code(CodeName::new(name), PoolName::inherited()))
 }
 
 fn put_function(name: &str) -> WorkCommand {
@@ -75,6 +81,12 @@ fn put_function(name: &str) -> WorkCommand {
         (own.on_failure, own.on_cancel) = (to_function(ON_FAILURE), to_function(ON_CANCEL));
     }
     WorkCommand::PutCode { name: CodeName::new(name), settings, upload: Box::default() }
+}
+
+fn sync_task() -> NewTask {
+    let mut task = new_task(SYNC, &json!({"document": SYNC, "number": 0}));
+    task.options.unique = Some(Unique { value: SYNC.into(), ..Unique::default() });
+    task
 }
 
 fn step(task: TaskId, action: StepAction) -> WorkCommand {
@@ -97,10 +109,26 @@ impl Client {
     pub(super) async fn supersede_jobs(mut self, until: Duration) {
         let create = Command::CreateProject { name: "superseding".into(), quota: Quota::default() };
         self.send_for_documents(create, None).await;
-        for name in [ON_FAILURE, ON_CANCEL, PART, JOB] {
+        for name in [ON_FAILURE, ON_CANCEL, PART, SYNC] {
             self.work_on_documents(put_function(name), None).await;
         }
-        join_all(DOCUMENTS.map(|document| self.fork().upload(document, until))).await;
+        let schedule = self.schedule_sync().await;
+        // Only a cluster at version 7 has accepted that schedule.
+        let is_late = schedule.is_some() && self.rng.chance(500_000);
+        if !is_late {
+            self.work_on_documents(put_function(JOB), None).await;
+        }
+        let uploads = join_all(DOCUMENTS.map(|document| self.fork().upload(document, until)));
+        let (mut other, syncs) = (self.fork(), self.fork().sync(schedule));
+        let registration = async move {
+            if is_late {
+                other.sleep(8_000).await;
+                other.work_on_documents(put_function(JOB), None).await;
+            }
+        };
+        join3(uploads, syncs, registration).await;
+        // A timer creates the hooks that the registration has made known.
+        self.workload.sim.sleep(Duration::from_secs(1)).await;
         loop {
             let own = project(self.workload.groups());
             let found = self.read(true, move |rows| all_tasks(rows, &own)).await;
@@ -111,6 +139,39 @@ impl Client {
         }
     }
 
+    async fn schedule_sync(&mut self) -> Option<ScheduleId> {
+        let schedules = vec![NewSchedule {
+            name: "".into(),
+            task: sync_task(),
+            start: Millis::ZERO,
+            requested_start: None,
+            timetable: Timetable::Every(SCHEDULE_EVERY_MIN),
+            end: None,
+            runs_max: None,
+            overlap: Default::default(),
+            catch_up: Default::default(),
+        }];
+        match self.work_on_documents(WorkCommand::CreateSchedules { schedules }, None).await? {
+            Outcome::Work(WorkOutcome::Scheduled { ids }) => Some(ids[0]),
+            other => panic!("a schedule got {other:?}"),
+        }
+    }
+
+    /// Competes with the schedule for its unique value, and then deletes it.
+    async fn sync(mut self, schedule: Option<ScheduleId>) {
+        let Some(schedule) = schedule else { return };
+        for _ in 0..SUBMITS {
+            let command = match self.rng.chance(500_000) {
+                true => WorkCommand::RunSchedule { schedule },
+                false => WorkCommand::SubmitTasks { tasks: vec![sync_task()] },
+            };
+            self.work_on_documents(command, None).await;
+            let pause_ms_max = *self.rng.pick(&[100, 4_000]);
+            self.sleep(pause_ms_max).await;
+        }
+        self.work_on_documents(WorkCommand::DeleteSchedule { schedule }, None).await;
+    }
+
     /// The numbers tend to rise, but some repeat and some arrive after a higher one.
     async fn upload(mut self, document: &str, until: Duration) {
         for round in 0..SUBMITS {
@@ -118,6 +179,7 @@ impl Client {
             let mut task = new_task(JOB, &json!({"document": document, "number": number}));
             task.options.unique = Some(Unique { value: document.into(), ..Unique::default() });
             (task.options.supersede, task.options.is_checked) = (Some(number), true);
+            task.options.accepts_unknown = true;
             let submit = WorkCommand::SubmitTasks { tasks: vec![task] };
             let outcome = self.work_on_documents(submit, None).await;
             let pause_ms_max = *self.rng.pick(&[300, 3_000, 5_000]);
@@ -198,7 +260,28 @@ impl Client {
             let create = TaskGroupCommand::Create { group, members, seal: true };
             WorkCommand::TaskGroup(Box::new(create))
         };
-        self.work_on_documents(command, Some(parent)).await;
+        if self.rng.chance(500_000) {
+            self.work_on_documents(command, Some(parent)).await;
+        } else {
+            self.send_row(command, parent.task).await;
+        }
+    }
+
+    /// Sends `command` as a row that `writer` has written to an outbox: late, and twice.
+    async fn send_row(&mut self, command: WorkCommand, writer: TaskId) {
+        let key = format!("{KEY_PREFIX}{}", self.workload.uid()).into();
+        // The tasks have no expiry, so an early time only shortens their delays.
+        let outbox = Some(OutboxRow { written_at_us: 0, writer: Some(writer), caller_key: None });
+        let request = Request {
+            project: project(self.workload.groups()),
+            retry: Some(RetryKey { key, request_hash: [0; 16] }),
+            origin: Some(Box::new(Origin { outbox, ..Origin::default() })),
+            command: Command::Work(command),
+        };
+        self.sleep(2_000).await;
+        let first = self.propose(request.clone()).await;
+        let second = self.propose(request).await;
+        assert!(first.is_none() || first == second, "a row got {first:?}, and then {second:?}");
     }
 
     fn new_part(&mut self, payload: &Value) -> NewTask {

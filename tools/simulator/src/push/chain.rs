@@ -42,7 +42,7 @@ pub(super) fn settings() -> [(CodeName, CodeSettings); 2] {
         ..CodeSettings::default()
     };
     let to_queue = Some(Destination::Queue(Sink::Results.address().1));
-    let to_code = Some(Destination::Code { code: second.clone(), pool: tasks::pool() });
+    let to_code = Some(Destination::code(second.clone(), tasks::pool()));
     let retried = CodeSettings {
         scheduling: Scheduling {
             retries: Some(1),

@@ -121,7 +121,10 @@ fn command(rng: &mut Rng) -> Command {
     };
     match rng.below(10) {
         0..3 => {
-            let worker = QueueWorker { code: code(), pool: pool(), timeout, batch: None };
+            let worker = QueueWorker {
+                task: Box::new(NewTask { pool: pool(), timeout, ..NewTask::of(code()) }),
+                batch: None,
+            };
             put_trigger(WorkerPatch::Set(worker))
         }
         3 => put_trigger(WorkerPatch::Remove),

@@ -159,7 +159,8 @@ pub struct AddArgs {
 }
 
 async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers> {
-    let new = Subscriber {
+    let mut new = Subscriber {
+        task: None,
         paused: false,
         name: args.name,
         url: args.endpoint,
@@ -176,7 +177,11 @@ async fn add(session: &mut Session, args: AddArgs) -> anyhow::Result<Subscribers
                    is queued. Set --max-concurrency on the function instead";
         return Err(ended(Exit::Usage, why));
     }
-    if !args.replace {
+    if args.replace {
+        // The API keeps these two unless they are given as empty.
+        new.signing_secret.get_or_insert_default();
+        new.task = starts_tasks(&new).then(Default::default);
+    } else {
         refuse_drops(&current(session, &args.queue).await?, &new)?;
     }
     let (queue, subscribers) = (args.queue, vec![new]);

@@ -120,7 +120,7 @@ pub struct CreateArgs {
 #[derive(Debug, clap::Args)]
 pub struct Membership {
     /// Add the task to this group. In a member, @own is the task's group.
-    #[arg(long, value_name = "NAME", conflicts_with = "unique")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["unique", "once"])]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Name of the member. If the group has a member of this name, use it instead of a new task.

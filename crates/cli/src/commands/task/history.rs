@@ -1,5 +1,7 @@
 //! `bessemer task history` and `task delete`: how far back finished tasks reach, and erasing them.
 
+mod schedules;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -34,7 +36,7 @@ pub struct DeleteArgs {
         "ended_until", "key", "search",
     ])]
     task: Option<String>,
-    /// Delete every task that matches the filters. The command fails if one of them cannot be
+    /// Delete every task that matches the filters, and with --key the schedules that match. The command fails if one of them cannot be
     /// deleted yet, after it has deleted the others.
     #[arg(long)]
     all: bool,
@@ -99,12 +101,20 @@ pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Re
         ));
     }
     let mut ids = in_order(all_matches(&mut session, request.clone()).await?, cancel);
+    let schedules = schedules::matching(&mut session, &request).await?;
     let noun = |count: usize| if count == 1 { "task" } else { "tasks" };
-    if ids.is_empty() {
+    if ids.is_empty() && schedules.is_empty() {
         hint_missing_code(&mut session, &request.code).await;
     } else if !args.dry_run {
         let (count, project) = (ids.len(), session.project());
-        target.confirm(&format!("{verb} {count} {} of project {project}", noun(count)))?;
+        let (noun, more) = (noun(count), schedules::and(schedules.len()));
+        target.confirm(&format!("{verb} {count} {noun}{more} of project {project}"))?;
+    }
+    let mut active = Vec::new();
+    if !args.dry_run && !schedules.is_empty() {
+        // They go first, so that they create no task after the list was read.
+        active = schedules::delete(&mut session, &schedules, cancel).await?;
+        ids = in_order(all_matches(&mut session, request.clone()).await?, cancel);
     }
     let (mut seen, mut kept) = (BTreeSet::from_iter(ids.clone()), Vec::new());
     let deadline = Instant::now() + STOP_WAIT_MAX;
@@ -124,12 +134,22 @@ pub async fn delete(target: &Target, args: DeleteArgs, json: bool) -> anyhow::Re
     // A missing task was deleted with another try of its job.
     let (matched, noun) = (seen.len(), noun(seen.len()));
     let deleted = if args.dry_run { 0 } else { matched - kept.len() };
-    match (json, args.dry_run) {
-        (true, _) => print(serde_json::json!({"matched": matched, "deleted": deleted})),
-        (_, true) => print(format!("would delete {matched} {noun}")),
-        _ if kept.is_empty() => print(format!("deleted {deleted} {noun}")),
-        _ => print(format!("deleted {deleted} of {matched} {noun}")),
+    let (mut counts, count) = (
+        serde_json::json!({"matched": matched, "deleted": deleted}),
+        schedules.len() - active.len(),
+    );
+    if !schedules.is_empty() {
+        counts["schedules_matched"] = schedules.len().into();
+        counts["schedules_deleted"] = if args.dry_run { 0 } else { count }.into();
     }
+    let more = schedules::and(count);
+    match (json, args.dry_run) {
+        (true, _) => print(counts),
+        (_, true) => print(format!("would delete {matched} {noun}{more}")),
+        _ if kept.is_empty() => print(format!("deleted {deleted} {noun}{more}")),
+        _ => print(format!("deleted {deleted} of {matched} {noun}{more}")),
+    }
+    kept.extend(active);
     for one in kept.iter().take(REASONS_MAX) {
         eprintln!("{}", escaped(&format!("kept {}: {}", one.task, one.reason)));
     }

@@ -265,8 +265,10 @@ impl Scenario {
         let has_queue = self.sometimes(Queues, 40) && !mixes_ages;
         if has_queue {
             let (code, pool) = (name.clone(), self.pool());
-            let worker =
-                WorkerPatch::Set(QueueWorker { code, pool, timeout: TIMEOUT, batch: None });
+            let worker = WorkerPatch::Set(QueueWorker {
+                task: Box::new(NewTask { pool, timeout: TIMEOUT, ..NewTask::of(code) }),
+                batch: None,
+            });
             let patch = QueuePatch { worker: Some(worker), ..QueuePatch::default() };
             let queue = QueueName::new(name.as_str());
             self.node.apply(project, Command::PutQueue { queue, patch }).unwrap();

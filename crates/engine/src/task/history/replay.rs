@@ -496,7 +496,7 @@ impl History {
         link::deleted(state, id, &row)?;
         failures::resolve(state, id, &row)?;
         journal::leave(state, id, &row)?;
-        delete_rows(state, id, row);
+        delete_rows(state, id, row)?;
         self.usage.ended -= 1;
         self.usage.ended_bytes -= bytes;
         Ok(1 + (bytes / BYTES_PER_STEP) as usize)

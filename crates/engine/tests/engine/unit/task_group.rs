@@ -56,7 +56,7 @@ impl Fixture {
     /// Creates the group with `count` members, or adds those that it lacks.
     fn create(&mut self, name: &str, count: usize, seal: bool) -> Result<(), Rejection> {
         let (code, pool) = (CodeName::new("job"), PoolName::new("default"));
-        let then = Some(Destination::Code { code: code.clone(), pool: pool.clone() });
+        let then = Some(Destination::code(code.clone(), pool.clone()));
         let second = Millis::from_secs(1);
         let group = NewGroup {
             callback_options: Default::default(),

@@ -174,9 +174,7 @@ impl Fixture {
         let key = RouteKey { path: format!("/{code}").into(), method: "POST".into() };
         let NewTask { code: name, pool, timeout, .. } = new_task(code);
         let target = RouteTarget::Code {
-            code: name,
-            pool,
-            timeout,
+            task: Box::new(NewTask { pool, timeout, ..NewTask::of(name) }),
             wait: Millis::ZERO,
             reply: None,
             event_format: None,
@@ -256,7 +254,7 @@ impl Fixture {
     /// Records a version in the fixture's project, which is the first one, by a worker without slots.
     pub fn join_worker(&self, application: &str, version: &str) {
         let id = VersionId::new(application, version).unwrap();
-        let version = Some(WorkerVersion { id, git_commit: "".into() });
+        let version = Some(WorkerVersion { id, git_commit: "".into(), registration: "".into() });
         let worker = WorkerOffer { project: 1, digest: [0; 16], functions: vec![[0; 16]], version };
         self.apply(WorkCommand::JoinRunner {
             runner: RunnerId::of_worker(1, "idle"),

@@ -12,4 +12,5 @@ mod revocation;
 mod scopes;
 mod streams;
 mod task_groups;
+mod task_options;
 mod transport;

@@ -217,7 +217,7 @@ impl Diagnosis<'_> {
         let cause = self.add(WaitKind::Retrying, tries >= FAILURES_IN_A_ROW_MIN, detail);
         match &queue.settings.worker {
             Some(worker) => cause
-                .about(worker.code.as_str())
+                .about(worker.task.code.as_str())
                 .advise("`bessemer task failures` shows the trigger's errors."),
             None => cause.advise("A consumer released it with a delay. Check the consumer's log."),
         };

@@ -14,7 +14,7 @@ use crate::work::workers::{WorkerSupply, supply};
 
 impl Diagnosis<'_> {
     pub(super) fn worker(&mut self, worker: &QueueWorker) -> Result<(), ServiceError> {
-        let (of, name) = (self.of, worker.code.as_str());
+        let (of, name) = (self.of, worker.task.code.as_str());
         if of.service.groups.of_project(&of.project).consensus.cluster().tasks_paused {
             let detail = "Task starts are paused in the whole cluster.".to_owned();
             self.add(WaitKind::ClusterPaused, true, detail)
@@ -24,7 +24,8 @@ impl Diagnosis<'_> {
             self.hidden(&format!("the trigger's function {name}"));
             return Ok(());
         }
-        let code = read_work::code(self.view, &of.project, &CodeRef::Name(worker.code.clone()))?;
+        let code =
+            read_work::code(self.view, &of.project, &CodeRef::Name(worker.task.code.clone()))?;
         let Some(code) = code else {
             let detail = format!("The trigger's function {name} does not exist.");
             self.add(WaitKind::CodeMissing, true, detail)
@@ -50,7 +51,7 @@ impl Diagnosis<'_> {
         self.runners(
             &code,
             worker,
-            &code.settings.scheduling.defaults.pool_for(worker.pool.clone()),
+            &code.settings.scheduling.defaults.pool_for(worker.task.pool.clone()),
         )?;
         if !sees_project {
             self.hidden("the project's limits");

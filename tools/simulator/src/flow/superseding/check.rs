@@ -12,7 +12,7 @@ use bessemer_model::work::{Cause, End, Event, TaskState};
 use bessemer_model::{Command, Millis, Outcome, ProjectId, TaskId, WorkCommand, WorkOutcome};
 use bessemer_seam::kv::KvRead;
 
-use super::{JOB, ON_CANCEL, ON_FAILURE, PART, PREFIX, all_tasks, job_of};
+use super::{JOB, ON_CANCEL, ON_FAILURE, PART, PREFIX, SYNC, all_tasks, job_of};
 use crate::flow::check::Findings;
 use crate::flow::history::json;
 
@@ -33,6 +33,8 @@ struct Model<'a> {
     late: BTreeMap<TaskId, Millis>,
     /// The tasks whose runner has reported arguments that do not fit.
     unfit: BTreeSet<TaskId>,
+    /// The tasks that rows of an outbox have created.
+    of_rows: BTreeSet<TaskId>,
 }
 
 impl<'a> Model<'a> {
@@ -46,6 +48,13 @@ impl<'a> Model<'a> {
             // A repeated idempotency key repeats the outcome, and changes nothing.
             let is_new = request.project.as_str().starts_with(PREFIX)
                 && keys.insert(request.retry.as_ref().map(|retry| &retry.key));
+            if request.origin.as_ref().is_some_and(|origin| origin.outbox.is_some()) {
+                match outcome {
+                    WorkOutcome::Submitted { ids } => model.of_rows.extend(ids),
+                    WorkOutcome::TaskGroup(group) => model.of_rows.extend(&group.tasks),
+                    _ => {}
+                }
+            }
             match (command, outcome) {
                 (WorkCommand::SubmitTasks { tasks }, _)
                     if is_new && tasks[0].code.as_str() == JOB =>
@@ -95,7 +104,11 @@ impl<'a> Model<'a> {
         let ended_at = task.ended_at.unwrap_or(NEVER);
         let is_cancelled = task.state == TaskState::Ended(End::Cancelled) && task.is_superseded;
         let starts = task.attempts.iter().map(|attempt| attempt.assigned_at);
-        let has_survived = starts.chain([task.created_at]).any(|start| start > deadline)
+        // A row can be sent after its writer's end. Its task must then end as it is created.
+        let is_late_row = self.of_rows.contains(&id) && ended_at == task.created_at && is_cancelled;
+        findings.count("late outbox rows superseded", is_late_row);
+        let creation = (!is_late_row).then_some(task.created_at);
+        let has_survived = starts.chain(creation).any(|start| start > deadline)
             || (ended_at > deadline && !is_cancelled);
         findings.require(!has_survived, || format!("{id} outlived the end of {job:?}: {task:?}"));
         let may_be_superseded = is_cancelled && at.is_some_and(|at| at <= ended_at);
@@ -126,6 +139,16 @@ fn check_order(jobs: &[(&TaskView, Job)], findings: &mut Findings) {
             let has_stopped = old.ended_at.is_some_and(|at| at <= start);
             findings.require(has_stopped, || format!("{} ran beside {}", task.id, old.id));
         }
+    }
+}
+
+/// The schedule's runs and the submits with its unique value never overlap.
+fn check_syncs(all: &[TaskView], findings: &mut Findings) {
+    let newest_first = Vec::from_iter(all.iter().filter(|task| task.code_name.as_str() == SYNC));
+    for pair in newest_first.windows(2) {
+        let has_ended = pair[1].ended_at.is_some_and(|at| at <= pair[0].created_at);
+        findings.require(has_ended, || format!("{} overlaps {}", pair[0].id, pair[1].id));
+        findings.count("unique runs of a schedule", pair[0].schedule.is_some());
     }
 }
 
@@ -167,5 +190,6 @@ pub(crate) fn check(
         jobs.extend(has_competed.then_some((task, job)));
     }
     check_order(&jobs, findings);
+    check_syncs(&all, findings);
     Ok(())
 }
