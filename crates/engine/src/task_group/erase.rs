@@ -2,13 +2,15 @@
 //!
 //! A retry of a group copies its members under the same indexes, so all groups of that chain count.
 
-use bessemer_model::{Rejection, TaskId};
+use bessemer_model::work::task_group::GroupState;
+use bessemer_model::{ClusterVersion, Rejection, TaskId};
 use bessemer_seam::kv::Table;
 
-use super::awaited;
 use super::open::OpenGroup;
+use super::{awaited, callback};
 use crate::fault::{Fault, Refusal};
 use crate::state::State;
+use crate::tables::supersede::Revoked;
 use crate::tables::task::TaskRow;
 use crate::tables::task_group::{self as keys, GroupRow};
 use crate::task_group::lookup::{member, with_id};
@@ -51,9 +53,47 @@ pub(crate) fn check(state: &State, task: &TaskRow) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Deletes the groups' copies of the task's result and error. The member keeps its state.
+/// Called before a member's end is counted. If an erasure ends a group that has only one key's
+/// members, the callback would start for the erased customer, so the group is cancelled instead.
+pub(super) fn member_ends(
+    state: &mut State,
+    group: &mut OpenGroup,
+    task: &TaskRow,
+) -> Result<(), Fault> {
+    let GroupRow { members_key, counts, .. } = &group.row;
+    let is_last = group.row.state == GroupState::Sealed && counts.pending == 1;
+    // Only cluster version 7 sets `members_key`.
+    if is_last
+        && !members_key.is_empty()
+        && task.flow.supersession.revoked == Some(Revoked::Deleted)
+    {
+        forget_callback(state, &mut group.row)?;
+        group.row.message = "Its members were erased".into();
+        group.end(state, GroupState::Cancelled);
+    }
+    Ok(())
+}
+
+/// Deletes the group's copy of its callback's arguments, which also prevents a retry of the group.
+fn forget_callback(state: &mut State, group: &mut GroupRow) -> Result<(), Fault> {
+    group.bytes -= callback::payload(state, group.id)?.len() as u64;
+    (group.revoked, group.members_key) = (Some(Revoked::Deleted), "".into());
+    state.rows.delete(Table::Body, keys::payload_key(group.id));
+    Ok(())
+}
+
+/// Deletes the groups' copies of a member's result and error, or of a callback's arguments. A member
+/// keeps its state.
 pub(crate) fn change(state: &mut State, id: TaskId, task: &TaskRow) -> Result<(), Fault> {
-    let Some(index) = task.flow.group.as_ref().and_then(|link| link.member) else { return Ok(()) };
+    let Some(index) = task.flow.group.as_ref().and_then(|link| link.member) else {
+        if state.is_at_least(ClusterVersion::V7) {
+            for mut group in groups_of(state, task)?.into_iter().map(OpenGroup::of) {
+                forget_callback(state, &mut group.row)?;
+                group.save(state)?;
+            }
+        }
+        return Ok(());
+    };
     for row in groups_of(state, task)?.into_iter().filter(|row| index < row.counts.total()) {
         let (mut group, mut own) =
             (OpenGroup::of(row.clone()), member(&state.rows, row.id, index)?);

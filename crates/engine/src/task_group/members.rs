@@ -110,6 +110,7 @@ pub(crate) fn ended(
     if let Some(result) = result {
         keep_result(state, &mut group.row, (index, &mut row), &result.body)?;
     }
+    super::erase::member_ends(state, &mut group, task)?;
     set_state(state, group, (index, row), end)
 }
 

@@ -7,6 +7,7 @@
 //! before the copy is complete, and is not needed afterwards; even a cancelled retry completes its
 //! copy, so that it can be retried in turn; no callback is created before the last step.
 
+use bessemer_model::ClusterVersion;
 use bessemer_model::limits::{
     TASK_GROUP_NAME_BYTES_MAX, TASK_GROUP_PAGE_BYTES, TASK_GROUPS_BYTES_MAX, TASK_GROUPS_MAX,
     TASK_GROUPS_MEMBERS_MAX,
@@ -74,6 +75,9 @@ pub(super) fn check(
     let is_outdated = source.family.map_or(Ok(false), |job| family::is_superseded(state, job))?;
     if is_outdated || source.revoked == Some(Revoked::Superseded) {
         return refuse("was superseded with the job that had started it");
+    }
+    if source.revoked == Some(Revoked::Deleted) && state.is_at_least(ClusterVersion::V7) {
+        return refuse("was erased");
     }
     if source.idle_since.is_none() {
         return Err(Rejection::TaskGroupBusy { group: source.name.clone() }.into());
