@@ -39,6 +39,7 @@ fn types(set: &FileDescriptorSet) -> Result<String> {
         .type_attribute(".", "#[non_exhaustive]")
         .bytes(".")
         .btree_map(".")
+        .boxed(setters::BOXED)
         .compile_fds(set.clone())?;
     let mut code = fs::read_to_string(out_dir()?.join("bessemer.v1.rs"))?;
     // prost derives these where the present fields allow it, and has no option to turn that off.

@@ -15,6 +15,9 @@ pub fn code(scope: &str, message: &DescriptorProto) -> String {
     format!("impl {} {{\n{methods}}}\n{nested}", type_path(&name))
 }
 
+/// Unboxed, this field would double the size of every command of a transaction.
+pub const BOXED: &str = ".bessemer.v1.QueueWorker.task";
+
 /// prost's path of a message, enum or oneof, relative to the package.
 pub fn type_path(name: &str) -> String {
     match name.trim_start_matches(PACKAGE).split_once('.') {
@@ -52,6 +55,8 @@ fn setter(scope: &str, message: &DescriptorProto, field: &FieldDescriptorProto) 
     } else if let Some(oneof) = oneof {
         let cases = type_path(&format!("{scope}.{oneof}"));
         (item, format!("Some({cases}::{}(value{into}))", name.to_upper_camel_case()))
+    } else if format!("{scope}.{name}") == BOXED {
+        (item, "Some(Box::new(value))".to_owned())
     } else if field.proto3_optional() || field.r#type() == Type::Message {
         (item, format!("Some(value{into})"))
     } else {

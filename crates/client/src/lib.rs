@@ -81,7 +81,6 @@ pub use queue::Queue;
 /// fn hashable(_: impl std::hash::Hash) {}
 /// hashable(bessemer_client::latest::GetGroupsRequest::default());
 /// ```
-#[allow(clippy::large_enum_variant)]
 pub mod latest {
     include!(concat!(env!("OUT_DIR"), "/latest.rs"));
 }

@@ -4010,8 +4010,8 @@ pub struct QueueWorker {
     pub batch: ::core::option::Option<u32>,
     /// Each task with any of its options, and without a payload. `code`, `pool` and `timeout_ms`
     /// override its own. A response has it only if it has further options, which need cluster version 7.
-    #[prost(message, optional, tag = "5")]
-    pub task: ::core::option::Option<NewTask>,
+    #[prost(message, optional, boxed, tag = "5")]
+    pub task: ::core::option::Option<::prost::alloc::boxed::Box<NewTask>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queue {

@@ -15,7 +15,6 @@ pub use codec::{Codec, buffer_settings};
 pub use prost::Message;
 
 /// Package `bessemer.v1`. These types change with the protos; `bessemer-client` has stable ones.
-#[allow(clippy::large_enum_variant)]
 pub mod v1 {
     include!("../generated/bessemer.v1.rs");
 }

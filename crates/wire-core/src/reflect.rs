@@ -69,6 +69,20 @@ pub trait Object {
     fn get_mut(&mut self, index: usize) -> &mut dyn Value;
 }
 
+impl<T: Object> Object for Box<T> {
+    fn fields(&self) -> &'static [Field] {
+        T::fields(self)
+    }
+
+    fn get(&self, index: usize) -> &dyn Value {
+        T::get(self, index)
+    }
+
+    fn get_mut(&mut self, index: usize) -> &mut dyn Value {
+        T::get_mut(self, index)
+    }
+}
+
 /// An enum. Number 0 is "unspecified", and has no word.
 pub trait Word: Copy + Into<i32> + TryFrom<i32> {
     const WORDS: &'static [&'static str];

@@ -38,7 +38,7 @@ impl Context {
             pool: task.pool.to_string(),
             timeout_ms: task.timeout.unless_inherited(),
             batch,
-            task: super::new_task::shown_options(*task),
+            task: super::new_task::shown_options(*task).map(Box::new),
         }
     }
 }

@@ -125,7 +125,8 @@ pub(super) async fn patch(
         }
         Some(WorkerChange::Worker(set)) => {
             let quota = cx.service.quota(&cx.project)?;
-            let task = with_short_fields(set.task, &set.code, &set.pool, set.timeout_ms);
+            let task =
+                with_short_fields(set.task.map(|task| *task), &set.code, &set.pool, set.timeout_ms);
             let task = trigger(task, WayIn::QueueWorker, &quota)?;
             Some(WorkerPatch::Set(QueueWorker { task, batch: set.batch }))
         }

@@ -48,6 +48,7 @@ fn messages(compiler: &protox::Compiler) -> (Vec<u8>, Vec<u8>) {
         .out_dir(folder.path())
         .bytes(".")
         .btree_map(".")
+        .boxed(".bessemer.v1.QueueWorker.task")
         .build_server(false)
         .build_transport(false)
         .codec_path("crate::codec::Codec")
