@@ -18,6 +18,9 @@ const GENERIC: [&str; 14] = [
     "tasks", "jobs", "worker", "workers", "main", "index", "app", "src", "code", "config", "core",
     "project", "server", "settings",
 ];
+/// Further names that many services have, for example as a directory of their image.
+const COMMON: [&str; 8] =
+    ["backend", "api", "web", "service", "services", "application", "workspace", "repo"];
 /// Directories that hold one release of a service, apart from those that have a digit.
 const RELEASES: [&str; 8] =
     ["old", "new", "blue", "green", "current", "next", "previous", "release"];
@@ -33,7 +36,7 @@ pub fn derive(launch: &Launch, celery: Option<&str>) -> String {
 
 /// Whether other services of the project are likely to derive the same name.
 pub fn is_generic(name: &str) -> bool {
-    GENERIC.contains(&name)
+    GENERIC.contains(&name) || COMMON.contains(&name)
 }
 
 fn directory(dir: &Path) -> Option<String> {
