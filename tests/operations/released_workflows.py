@@ -34,7 +34,9 @@ class Workflows:
     def start_workers(self) -> None:
         """The same two workers serve all turns, so they must rejoin after each restart."""
         self.applications.start_worker(*ORDERS)
-        self.applications.start_worker(*CHORDS, "--queues=celery,unserved")
+        # Before release 0.6.0, a worker without a name registered the application `worker`.
+        name = ["--app=worker"] if self.test.version < 6 else []
+        self.applications.start_worker(*CHORDS, "--queues=celery,unserved", *name)
 
     def release(self, turn: int) -> None:
         """Shows that this turn's work is still waiting, and ends its waits."""

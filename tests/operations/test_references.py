@@ -174,8 +174,8 @@ class References(ProjectTest):
             ("PUT", "references/a", {"ttl_ms": 0}),
             ("POST", "references/a/parts", {"part": ""}),
             ("POST", "tasks", {"tasks": [{**task, "once": "a" * 256}]}),
-            ("POST", "task-groups", {"name": "g", "tasks": [task]}),
-            ("POST", "schedules", {"schedules": [{"task": task}]}),
+            ("POST", "task-groups", {"name": "g", "tasks": [{**task, "reference": "a\0"}]}),
+            ("POST", "schedules", {"schedules": [{"task": {**task, "reference": "a\0"}}]}),
         ]:
             refused = self.request(*request)
             self.assertEqual(refused.status, 400, (request, refused))

@@ -120,6 +120,8 @@ class ScheduleTest(ProjectTest):
         self.output("route", "add", "POST", "/a", "--function", "report", "--key", "acme")
         [route] = self.ok(self.call("GET", f"{self.v1}/routes"))["routes"]
         self.assertEqual(route["task"]["key"], "acme")
+        unique = ["route", "add", "POST", "/b", "--function", "report", "--unique", "a"]
+        self.assertIn("each input needs its own task", self.run_cli(*unique).stderr)
 
         self.output("task", "delete", "--all", "--key", "acme", "--cancel")
         left = self.ok(self.call("GET", f"{self.v1}/schedules"))["schedules"]

@@ -159,7 +159,7 @@ class Cluster(TracingTest):
                 self.assertIn(text, json.dumps(self.post(where, body, 400)))
         schedule = {"task": {"code": "show", "traceparent": self.trace}, "every_ms": 60_000}
         refused = self.post(f"{self.v1}/schedules", {"schedules": [schedule]}, 400)
-        self.assertIn("Remove traceparent", refused["detail"])
+        self.assertIn("cannot have traceparent", refused["detail"])
 
     def test_subscribers_and_error_queues_get_it(self) -> None:
         receiver = self.enterContext(Receiver())

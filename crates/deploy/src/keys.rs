@@ -24,7 +24,7 @@ use super::schema::Type::{
 };
 use super::schema::{Key, Type};
 use super::setting::{Setting, keys_of};
-use super::task_options::{self, OF_ROUTE, OF_SCHEDULE, OF_WORKER};
+use super::task_options::{self, OF_SCHEDULE, OF_TRIGGER, OF_WORKER};
 
 pub const CODE_NAME: Type = Name(limits::CODE_NAME_BYTES_MAX);
 const QUEUE_NAME: Type = Name(limits::QUEUE_NAME_BYTES_MAX);
@@ -77,7 +77,7 @@ static SECTIONS: &[Key] = &[
     ),
     Key(
         "routes",
-        Map(&Parsed(route), &Table(&[ROUTE, OF_ROUTE, PLACEMENT, ENABLED])),
+        Map(&Parsed(route), &Table(&[ROUTE, OF_TRIGGER, PLACEMENT, ENABLED])),
         "Routes, named by method and path, as in \"POST /hooks\".",
     ),
     Key(
@@ -356,7 +356,7 @@ static QUEUE: &[Key] = &[
     Key("push", Table(&[PUSH]), "Settings of deliveries to subscribers."),
     Key(
         "subscribers",
-        Map(&Parsed(identifier), &Table(&[SUBSCRIBER, ENABLED])),
+        Map(&Parsed(identifier), &Table(&[SUBSCRIBER, OF_TRIGGER, ENABLED])),
         "Subscribers of a push queue, by name.",
     ),
 ];

@@ -67,7 +67,10 @@ impl Type {
                         }
                         Some(key) => key.1.check(&below(name), node, problems),
                         None => {
-                            let hint = suggest(name, keys().map(|key| key.0));
+                            let hint = match super::task_options::refusal(groups, name) {
+                                Some(why) => format!(". {why}"),
+                                None => suggest(name, keys().map(|key| key.0)),
+                            };
                             problems.add(&node.at, format!("unknown key {}{hint}", below(name)));
                         }
                     }

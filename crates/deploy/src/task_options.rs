@@ -13,7 +13,7 @@ use super::document::{Node, Problems};
 use super::schema::{Key, Type};
 
 pub static OF_SCHEDULE: &[Key] = &keys::<{ count(WayIn::Schedule) }>(WayIn::Schedule);
-pub static OF_ROUTE: &[Key] = &keys::<{ count(WayIn::Trigger) }>(WayIn::Trigger);
+pub static OF_TRIGGER: &[Key] = &keys::<{ count(WayIn::Trigger) }>(WayIn::Trigger);
 pub static OF_WORKER: &[Key] = &keys::<{ count(WayIn::QueueWorker) }>(WayIn::QueueWorker);
 
 /// A pool and a timeout are also settings of a function, and have their rows there. A manifest
@@ -84,6 +84,23 @@ pub fn task(node: &Node, way: WayIn, problems: &mut Problems) -> v1::NewTask {
 pub fn options(node: &Node, way: WayIn, problems: &mut Problems) -> Option<v1::NewTask> {
     let plain = v1::NewTask { code: node.text("code"), ..Default::default() };
     Some(task(node, way, problems)).filter(|task| *task != plain)
+}
+
+/// For a route or a subscriber that creates no task.
+pub fn require_code(node: &Node, problems: &mut Problems) {
+    OF_TRIGGER.iter().for_each(|key| problems.forbid(node, &[key.0], "requires code"));
+}
+
+/// Why a table with these groups of keys lacks the option `name`; `None` for any other key.
+pub fn refusal(groups: &[&[Key]], name: &str) -> Option<String> {
+    let ways = [
+        (OF_SCHEDULE, WayIn::Schedule),
+        (OF_TRIGGER, WayIn::Trigger),
+        (OF_WORKER, WayIn::QueueWorker),
+    ];
+    let has = |keys: &[Key]| groups.iter().any(|group| std::ptr::eq(*group, keys));
+    let (_, way) = ways.into_iter().find(|(keys, _)| has(keys))?;
+    way.explain(*TaskOption::ALL.iter().find(|option| option.name() == name)?)
 }
 
 /// The options as a JSON array, one per line.

@@ -74,6 +74,9 @@ fn each_mistake_is_reported_at_its_line() {
         ("[schedules.s]\ntime_zone = 'Mars'\ncron = '@daily'\ncode = 'a'", "Mars"),
         ("[schedules.s]\nevery = 60\ncron = '@daily'\ncode = 'a'", "cannot be set with cron"),
         ("\n[routes.'/a']", "METHOD /path"),
+        ("\nroutes.'GET /a' = { code = 'a', unique = 'u' }", "each input needs its own task"),
+        ("[queues.q]\nworker = { code = 'a', key = 'k' }", "the message waits instead"),
+        ("[queues.q]\nsubscribers.s = { queue = 'b', label = 'l' }", "requires code"),
         ("\nroutes.'GET /a' = { queue = 'q', auth = 'slack' }", "secret is required"),
     ] {
         let error = plan(&Live::default(), text);

@@ -105,7 +105,7 @@ fn queue(name: &str, node: &Node, problems: &mut Problems) -> v1::Queue {
             pool: node.text("pool"),
             timeout_ms: node.ms("timeout"),
             batch: node.count("batch"),
-            task: task_options::options(node, WayIn::QueueWorker, problems),
+            task: task_options::options(node, WayIn::QueueWorker, problems).map(Box::new),
         });
     }
     queue
@@ -181,7 +181,11 @@ fn subscriber(name: &str, node: &Node, problems: &mut Problems) -> v1::Subscribe
         let encoded: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
         Some(format!("{scheme}:///{}", encoded.replace('+', "%20")))
     };
+    if !node.has("code") {
+        task_options::require_code(node, problems);
+    }
     v1::Subscriber {
+        task: task_options::options(node, WayIn::Trigger, problems),
         name: name.into(),
         url: local("ironworker", "code").or(local("ironmq", "queue")).unwrap_or(node.text("url")),
         headers,
@@ -278,9 +282,7 @@ fn route(name: &str, node: &Node, problems: &mut Problems) -> v1::RouteSettings 
             &["pool", "timeout", "wait", "reply", "event_format"],
             "requires code",
         );
-        task_options::OF_ROUTE
-            .iter()
-            .for_each(|key| problems.forbid(node, &[key.0], "requires code"));
+        task_options::require_code(node, problems);
     }
     let content_type = route.reply_content_type.as_str().into();
     match node.optional("reply").map(|body| FixedReply { body: body.into(), content_type }.check())

@@ -44,11 +44,8 @@ impl<const WAY: usize> TaskFlags<WAY> {
 
     /// The trace context is that of the whole command, and has its flags in `TraceArgs`.
     pub fn options() -> impl Iterator<Item = TaskOption> {
-        TaskOption::ALL.iter().copied().filter(|option| {
-            option.set_by() == SetBy::Caller
-                && option.kind() != OptionKind::Trace
-                && WayIn::ALL[WAY].refusal(*option).is_none()
-        })
+        let all = TaskOption::ALL.iter().copied();
+        all.filter(|option| option.set_by() == SetBy::Caller && option.kind() != OptionKind::Trace)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -70,6 +67,8 @@ impl<const WAY: usize> TaskFlags<WAY> {
         });
         let help = help.trim_end_matches('.').to_owned();
         let arg = Arg::new(option.name()).long(flag(option)).help(help.clone());
+        // A flag without a meaning here is sent anyway, so that the cluster gives the reason.
+        let arg = arg.hide(WayIn::ALL[WAY].refusal(option).is_some());
         let arg = match option.kind() {
             OptionKind::Flag => arg.action(ArgAction::SetTrue),
             OptionKind::Duration(..) | OptionKind::Delay => {
