@@ -98,7 +98,8 @@ pub fn refusal(groups: &[&[Key]], name: &str) -> Option<String> {
         (OF_TRIGGER, WayIn::Trigger),
         (OF_WORKER, WayIn::QueueWorker),
     ];
-    let has = |keys: &[Key]| groups.iter().any(|group| std::ptr::eq(*group, keys));
+    let names = |keys: &[Key]| Vec::from_iter(keys.iter().map(|key| key.0));
+    let has = |keys: &[Key]| groups.iter().any(|group| names(group) == names(keys));
     let (_, way) = ways.into_iter().find(|(keys, _)| has(keys))?;
     way.explain(*TaskOption::ALL.iter().find(|option| option.name() == name)?)
 }
